@@ -32,10 +32,11 @@ var edges = map[string][]string{
 	"wab": {
 		"wab/record", "wab/vfs", "wab/segment", "wab/segfile", "wab/quarantine", "wab/cursorfile", "wab/folder",
 		"wab/chain", "wab/recovery", "wab/internal/progress",
-		"internal/event", "internal/faults", "internal/histogram",
+		"internal/event", "internal/faults", "internal/histogram", "internal/retained",
 	},
-	"wab/wabtest":   {"wab", "wab/record", "wab/vfs"},
-	"sinks/discard": {"sinks"},
+	"internal/retained": {"wab/segfile", "wab/vfs"},
+	"wab/wabtest":       {"wab", "wab/record", "wab/vfs"},
+	"sinks/discard":     {"sinks"},
 	// A failing disk, for tests of the binary. No production package may import it.
 	"wab/wabtest/disktest": {"wab/vfs", "wab/vfs/vfstest", "github.com/hanwen/go-fuse/v2/...", "golang.org/x/sys/unix"},
 
@@ -384,7 +385,13 @@ var edges = map[string][]string{
 	"cmd/weir/internal/condition": {
 		"cmd/weir/internal/account", "cmd/weir/internal/admin", "internal/tally", "internal/units",
 	},
+	"cmd/weir/internal/replay": {
+		"cmd/weir/internal/account", "cmd/weir/internal/config", "cmd/weir/internal/inventory", "drain",
+		"drain/deadletter", "internal/opening", "internal/retained", "internal/tally", "internal/units", "sinks",
+		"sinks/filesink", "wab", "wab/cursorfile", "wab/record", "wab/segfile", "wab/segment", "wab/vfs",
+	},
 	"cmd/weir/internal/locate": {
+		"internal/retained",
 		"cmd/weir/internal/account", "cmd/weir/internal/config", "cmd/weir/internal/inventory", "drain/deadletter",
 		"internal/opening", "internal/storedhttp", "internal/tally", "wab/cursorfile", "wab/quarantine", "wab/record",
 		"wab/segfile", "wab/segment", "wab/vfs",
@@ -401,7 +408,7 @@ var edges = map[string][]string{
 		"wab/record",
 	},
 	"cmd/weir/internal/inventory": {
-		"internal/cursorplan", "sinks/setup",
+		"internal/cursorplan", "internal/retained", "sinks/setup",
 		"internal/opening",
 		"cmd/weir/internal/config", "wab/cursorfile", "wab/quarantine", "wab/record", "wab/segfile", "wab/segment",
 		"wab/vfs", "drain/deadletter",
@@ -430,6 +437,7 @@ var edges = map[string][]string{
 		"wab", "wab/chain", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs",
 	},
 	"cmd/weir/internal/cli": {
+		"cmd/weir/internal/replay", "github.com/spf13/pflag",
 		"cmd/weir/internal/contenttype", "internal/socketpath", "sinks/httpsink",
 		"internal/opening",
 		"internal/ownership",

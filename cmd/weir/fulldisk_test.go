@@ -129,3 +129,46 @@ func TestFullDiskRecoversOnceTheEndpointIsBack(t *testing.T) {
 		})
 	}
 }
+
+// leaveFree allocates a file that takes all but n bytes of the free space.
+func leaveFree(t *testing.T, dir string, n int64) {
+	t.Helper()
+	var st syscall.Statfs_t
+	f, err := os.Create(filepath.Join(dir, "ballast"))
+	if err = errors.Join(err, syscall.Statfs(dir, &st)); err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if err := syscall.Fallocate(int(f.Fd()), 0, 0, int64(st.Bavail)*int64(st.Bsize)-n); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// More than the free space passes through weir, and then another program takes what is left.
+func TestRetentionGivesWayOnAFullDisk(t *testing.T) {
+	for _, fsys := range fileSystems {
+		t.Run(fsys.name, func(t *testing.T) {
+			at := fsys.mount(t, 320<<20)
+			leaveFree(t, at, 64<<20)
+			r := newRig(t, filepath.Join(at, "data"), "WEIR_WAB_SEGMENT_BYTES=1MiB", "WEIR_WAB_MAX_BYTES=1GiB",
+				"WEIR_WAB_MIN_FREE_BYTES=8MiB", "WEIR_WAB_RETENTION=24h")
+			r.Start()
+			c := weir.New(weir.Options{Path: r.Socket})
+			defer c.Close()
+			push := func(rounds int) {
+				for range rounds {
+					if acked := r.pushLarge(c, 20); acked < 20 {
+						t.Fatalf("push %d was refused\n%s", acked+1, r.Log)
+					}
+					r.drain()
+				}
+			}
+			push(14)
+			r.End(syscall.SIGKILL)
+			fill(t, filepath.Join(at, "other"))
+			r.Start()
+			push(2)
+			r.verify("full " + fsys.name + " with retention")
+		})
+	}
+}

@@ -166,19 +166,37 @@ func (a *feeder) produce(ctx context.Context, socket string) {
 	_ = p.Close(ctx) // records without a reply count as unacked
 }
 
-const kills = 100
-
 // TestKilledAtRandomMoments repeatedly kills the binary under load. Every acked record must
 // eventually be delivered.
 func TestKilledAtRandomMoments(t *testing.T) {
 	t.Parallel()
+	killAtRandomMoments(t, 100)
+}
+
+// With retention, a replay must also find every acked record, and report no gap.
+func TestKilledWithRetention(t *testing.T) {
+	t.Parallel()
+	config := filepath.Join(t.TempDir(), "weir.toml")
+	writeFile(t, config, "[wab]\nretention = '24h'\n")
+	dir, sent := killAtRandomMoments(t, 12, "--config", config)
+	replay := exec.Command(binary(t), "replay", "--data-dir", dir, "--since", "1d", "--stdout")
+	replay.Stderr = t.Output()
+	text, err := replay.Output()
+	replayed := new(ledger.Arrived)
+	if err := errors.Join(err, replayed.ReadLines(text)); err != nil {
+		t.Fatal(err)
+	}
+	verify(t, sent, replayed, 1, "--data-dir", dir)
+}
+
+func killAtRandomMoments(t *testing.T, kills int, args ...string) (string, *ledger.Sent) {
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	dir := filepath.Join(t.TempDir(), "data")
 	a := new(feeder)
 	for i := range kills {
-		p := startWeir(t, dir)
+		p := startWeir(t, dir, args...)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
 		for range 2 {
@@ -201,12 +219,13 @@ func TestKilledAtRandomMoments(t *testing.T) {
 		cancel()
 		wg.Wait()
 	}
-	p := startWeir(t, dir)
+	p := startWeir(t, dir, args...)
 	awaitEmpty(t, dir)
 	if code := p.Stop(); code != 0 {
 		t.Errorf("exit status %d\n%s", code, p.Log)
 	}
 	verify(t, &a.Sent, delivered(t, dir), 10*kills, "--data-dir", dir)
+	return dir, &a.Sent
 }
 
 // awaitEmpty waits until the daemon on dir has no backlog.

@@ -49,6 +49,7 @@ type setup struct {
 	keyWait    string // wab.read_timeout
 	maxBytes   string
 	minFree    int64
+	retention  string
 	top, drain string            // further lines
 	extra      map[string]string // further lines of a sink
 }
@@ -173,6 +174,9 @@ func (s *site) write() {
 		s.shards, s.maxBytes, s.minFree)
 	if *olderProgram == "" {
 		text += fmt.Sprintf("read_timeout = %q\n", cmp.Or(s.keyWait, "300ms"))
+	}
+	if s.retention != "" {
+		text += fmt.Sprintf("retention = %q\n", s.retention)
 	}
 	if s.compress {
 		text += "compression = \"zstd\"\n"

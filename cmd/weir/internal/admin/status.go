@@ -40,7 +40,8 @@ type Status struct {
 	Paused           bool    `json:"paused"`
 	RefusedLately    uint64  `json:"refused_lately"` // records that were refused in the last ten seconds
 
-	Writers Writers `json:"writers"`
+	Writers   Writers    `json:"writers"`
+	Retention *Retention `json:"retention,omitempty"` // nil if wab.retention is off
 
 	Shards      []Shard     `json:"shards"`
 	Requeued    Drain       `json:"requeued"` // delivery of requeued dead letters to the first sink
@@ -58,6 +59,22 @@ type Status struct {
 	MissingKeys []string `json:"missing_keys,omitempty"`
 	// RemovedSinks lists the sinks that are no longer configured and still have dead letters.
 	RemovedSinks []RemovedSink `json:"removed_sinks,omitempty"`
+}
+
+// Retention describes the delivered records that are kept for a replay.
+type Retention struct {
+	Seconds float64 `json:"seconds"` // wab.retention
+	Bytes   int64   `json:"bytes"`   // not part of Status.UsedBytes
+	// Since is the time from which every record is still on the disk. It is nil if there are no records.
+	Since *time.Time `json:"since,omitempty"`
+}
+
+// AvailableBytes returns the free space in the file system, plus the space that retained records give up on demand.
+func (s *Status) AvailableBytes() int64 {
+	if s.Retention == nil {
+		return s.FreeBytes
+	}
+	return s.FreeBytes + s.Retention.Bytes
 }
 
 // RemovedSink counts the dead letters of a sink that is no longer configured.

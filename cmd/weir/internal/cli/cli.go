@@ -41,7 +41,9 @@ func newRoot(s streams) *cobra.Command {
 	addGroups(root, []group{
 		{"Get started:", []*cobra.Command{newRun(s), newPush(s), newStatus(s), configuration.Command()}},
 		{"Test the setup:", []*cobra.Command{newSink(s), newHealth(s), newReceive(s)}},
-		{"Operate:", []*cobra.Command{newDrain(s), newDeadletter(s), newReload(s), newOpen(s), newAcknowledge(s)}},
+		{"Operate:", []*cobra.Command{
+			newDrain(s), newDeadletter(s), newReplay(s), newReload(s), newOpen(s), newAcknowledge(s),
+		}},
 		{"Inspect stored data:", []*cobra.Command{newWhere(s), newSegment(s), newQuarantine(s), newName(s), newKey(s)}},
 	})
 	command.AddVersion(root, "wire version 1", nil)

@@ -39,7 +39,7 @@ func newKey(s streams) *cobra.Command {
 			return fmt.Errorf("data directory: %w", err)
 		}
 		defer dir.Close() // read-only
-		uses, err := inventory.Keys(dir, nil, inventory.Whole)
+		uses, err := inventory.Keys(dir, nil, inventory.WithRetained)
 		if err != nil {
 			return err // a partial list could call a needed key unused
 		}

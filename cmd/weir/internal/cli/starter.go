@@ -13,6 +13,10 @@ import (
 const starterTemplate = `# Delivers JSON events to an HTTP endpoint, one POST request for each event.
 # To list every setting, run: weir config init
 
+[wab]
+# Keeps delivered events while there is space, so that weir replay can send them again.
+retention = "24h"
+
 [sink]
 type = "http"
 

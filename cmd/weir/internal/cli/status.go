@@ -218,6 +218,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		seconds(st.Producers.AckP99Seconds), units.Count(acked, "record"))
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
+	fmt.Fprintf(w, "replay\t%s\n", describeRetention(st.Retention, now))
 	queue := st.DeadLetters
 	parked := queue.Parked + queue.Requeued
 	fmt.Fprintf(w, "dead letters\t%d dead, %d parked; %s of %s\n", queue.Records-parked, parked, humanSize(queue.Bytes),

@@ -33,7 +33,8 @@ func newWhere(s streams) *cobra.Command {
 		Long: "Shows for each sink whether a record is waiting, delivered, parked, dead, given up or unknown, and " +
 			"why. Identify the record by text that it contains, by at least 8 digits of its id, or by the " +
 			"coordinate that weir push --tracked prints. Only a coordinate finds a record that is no longer on " +
-			"disk. The command reads the data directory, so it must run as weir's user or root, and works while " +
+			"disk; wab.retention keeps delivered records there. " +
+			"The command reads the data directory, so it must run as weir's user or root, and works while " +
 			"the daemon is stopped. Exits with status 1 if nothing is found.",
 		Example: "  weir where order-1042\n  weir where sha256:5feceb66ffc8\n" +
 			"  weir where \"$(echo hello | weir push --tracked)\"",

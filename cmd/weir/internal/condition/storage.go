@@ -89,7 +89,7 @@ func (j *judge) space() {
 		})
 	}
 	left, limit, remedy := st.MaxBytes-st.UsedBytes, "log", moreSpace
-	if free := st.FreeBytes - max(j.MinFree, 0); st.DiskBytes > 0 && free < left {
+	if free := st.AvailableBytes() - max(j.MinFree, 0); st.DiskBytes > 0 && free < left {
 		left = free
 		limit = "file system"
 		remedy = "Restore delivery, or free some space outside " + st.DataDir

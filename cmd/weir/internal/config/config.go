@@ -67,6 +67,7 @@ type WAB struct {
 	MaxBytes     int64 // 0: derived from the free space, up to 10 GiB
 	MinFreeBytes int64 // 0: none
 	ReadTimeout  time.Duration
+	Retention    time.Duration // 0: off
 
 	MaxWriters     int
 	WriterIdleTime time.Duration
@@ -186,6 +187,9 @@ func (w *WAB) declare(s *setting.Section) {
 		Reloads()
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
 		"Pushes are refused while the file system has less free space than this. 0: no limit.").Reloads()
+	s.Time("retention", &w.Retention, 0, "How long delivered records are kept for `weir replay`, counted from when "+
+		"they were stored. The oldest are deleted early when max_bytes or the file system needs their space. 0: "+
+		"delete records after delivery.").Reloads()
 	s.Int("max_writers", &w.MaxWriters, def.MaxWriters, "Maximum producers and idempotency keys that weir tracks for "+
 		"deduplication. Each uses about 230 bytes of memory. weir also keeps up to this many producer names, "+
 		"each with its text and position.").Between(1, 10_000_000)

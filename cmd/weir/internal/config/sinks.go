@@ -221,6 +221,15 @@ func ParseDeadLetterDir(dir string) (sink string, ok bool) {
 // Open opens the sink.
 func (s *Sink) Open() (sinks.Sink, error) { return s.byType[s.Type].open() }
 
+// OpenForReplay is like Open, but the file sink gets no journal. That belongs to the daemon, and would skip the
+// records as already written.
+func (s *Sink) OpenForReplay() (sinks.Sink, error) {
+	if o, ok := s.byType[s.Type].Options.(*filesink.Options); ok {
+		o.SetDataFolder("")
+	}
+	return s.Open()
+}
+
 // Target returns where records go, without secrets.
 func (s *Sink) Target() string { return s.byType[s.Type].Target() }
 

@@ -62,7 +62,7 @@ func (p *Plan) planKeys(data vfs.FS, codec *segment.Codec, running *Running) err
 	if len(dropped) == 0 {
 		return nil
 	}
-	uses, err := Keys(data, nil, Whole)
+	uses, err := Keys(data, nil, WithRetained)
 	for _, id := range dropped {
 		use, needed := uses[id]
 		encrypts := running.Keys.Encrypts && id == old[0]

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/retained"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -47,12 +48,17 @@ const (
 	FirstGroup Depth = iota
 	// Whole finds every key.
 	Whole
+	// WithRetained is like Whole, and includes retained segments, which only a replay reads.
+	WithRetained
 )
 
 // Keys returns the keys that the files of a data directory need and codec lacks. With a nil codec, that
 // is all of them. After an error the result covers the files that could be read.
 func Keys(fsys vfs.FS, codec *segment.Codec, depth Depth) (Uses, error) {
 	shards, rest, err := directories(fsys)
+	if depth == WithRetained {
+		fsys = retained.FollowRenames(fsys)
+	}
 	uses := Uses{}
 	for _, dir := range slices.Concat(shards, rest) { // the way that records move
 		err = errors.Join(err, uses.AddDir(fsys, dir, codec, depth))
@@ -99,7 +105,9 @@ func (u Uses) AddDir(fsys vfs.FS, dir string, codec *segment.Codec, depth Depth)
 	}
 	_, isLetters := config.ParseDeadLetterDir(dir)
 	for _, e := range entries {
-		if !slices.Contains([]string{".wab", ".sealed", ".segment", ".log"}, path.Ext(e.Name)) {
+		forDelivery := slices.Contains([]string{".wab", ".sealed", ".segment", ".log"}, path.Ext(e.Name))
+		forReplay := depth == WithRetained && retained.IsSegment(e.Name)
+		if !forDelivery && !forReplay {
 			continue
 		}
 		name := path.Join(dir, e.Name)

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/retained"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -92,7 +93,7 @@ func Renumber(data vfs.FS, cfg *config.Config, codec *segment.Codec, numbers con
 		n := slices.Index(numbers[:], config.Route{})
 		if n < 0 && taken == nil {
 			var err error
-			if taken, err = numbersInUse(data, cfg.WAB.Dir, codec); err != nil {
+			if taken, err = numbersInUse(data, &cfg.WAB, codec); err != nil {
 				return numbers, fmt.Errorf("find a number for a new route of source %s: %w", r.Source, err)
 			}
 		}
@@ -104,7 +105,8 @@ func Renumber(data vfs.FS, cfg *config.Config, codec *segment.Codec, numbers con
 		if n < 0 {
 			return numbers, fmt.Errorf("source %s needs a new route, but the log tells only %d apart, and the former "+
 				"ones still have records: run weir with the previous sources and paths until they are delivered, and "+
-				"requeue or drop the dead letters", r.Source, len(numbers))
+				"requeue or drop the dead letters. Retained records count too, unless wab.retention is 0",
+				r.Source, len(numbers))
 		}
 		numbers[n] = r
 	}
@@ -129,8 +131,8 @@ func wanted(cfg *config.Config, numbers *config.Numbers) []config.Route {
 
 var errUnreadable = errors.New("some records cannot be read, and may have any number: see weir quarantine list")
 
-// numbersInUse returns the numbers of the records that a sink may still get.
-func numbersInUse(data vfs.FS, dir string, codec *segment.Codec) (map[record.Source]bool, error) {
+// numbersInUse returns the numbers of the records that a sink may still get, from the daemon or from a replay.
+func numbersInUse(data vfs.FS, w *config.WAB, codec *segment.Codec) (map[record.Source]bool, error) {
 	used := map[record.Source]bool{}
 	kept, err := data.ReadDir(quarantine.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -142,6 +144,15 @@ func numbersInUse(data vfs.FS, dir string, codec *segment.Codec) (map[record.Sou
 	if err != nil {
 		return nil, err
 	}
+	replayable := w.Retention > 0
+	if replayable {
+		data = retained.FollowRenames(data)
+		delivered, err := retained.Infos(data)
+		if err != nil {
+			return nil, err
+		}
+		segments = append(segments, delivered...)
+	}
 	for _, info := range segments {
 		log, _, _ := cursors(data, info.Shard) // without a cursor, every record counts
 		info.Codec = codec
@@ -150,7 +161,7 @@ func numbersInUse(data vfs.FS, dir string, codec *segment.Codec) (map[record.Sou
 				return errUnreadable
 			}
 			at := segfile.Position{Segment: info.Number, Index: r.Index}
-			used[r.Source] = used[r.Source] || !at.Before(log.Next)
+			used[r.Source] = used[r.Source] || replayable || !at.Before(log.Next)
 			return nil
 		})
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -160,7 +171,7 @@ func numbersInUse(data vfs.FS, dir string, codec *segment.Codec) (map[record.Sou
 	entries, err := data.ReadDir(".")
 	for _, e := range entries {
 		if _, ok := config.ParseDeadLetterDir(e.Name); ok && e.Mode.IsDir() {
-			err = errors.Join(err, addLetters(used, filepath.Join(dir, e.Name), codec))
+			err = errors.Join(err, addLetters(used, filepath.Join(w.Dir, e.Name), codec))
 		}
 	}
 	return used, err

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/retained"
 	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -93,6 +94,7 @@ func Find(ctx context.Context, q Query, o Options) (Result, error) {
 	if err != nil {
 		return Result{}, fmt.Errorf("%s is not a data directory that this user can read: %w", o.Path, err)
 	}
+	o.Data = retained.FollowRenames(o.Data)
 	s := &search{
 		Options: o, query: q, opener: numbers.Opening(instance).Opener(),
 		found: map[place]*Record{}, unreadLetters: map[string]bool{}, lettersRead: map[string]int64{},
@@ -147,14 +149,19 @@ func (s *search) match(stored *record.Record) *Record {
 	return r
 }
 
-// listLog lists the segments twice, because one that is sealed meanwhile can be missing from a list.
+// listLog lists the segments twice, because one that is sealed meanwhile can be missing from a list. It adds
+// the retained segments.
 func listLog(data vfs.FS) ([]segfile.Info, error) {
 	first, err := segfile.List(data)
 	if err != nil {
 		return nil, err
 	}
 	second, err := segfile.List(data)
-	all := slices.Concat(second, first)
+	if err != nil {
+		return nil, err
+	}
+	delivered, err := retained.Infos(data)
+	all := slices.Concat(delivered, second, first)
 	slices.SortStableFunc(all, func(a, b segfile.Info) int { return cmp.Compare(a.Address, b.Address) })
 	return slices.CompactFunc(all, func(a, b segfile.Info) bool { return a.Address == b.Address }), err
 }

@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"runtime/debug"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/replay"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+const (
+	// sinceAll is the value of --since for every record that is still on the disk.
+	sinceAll = "all"
+	// The defaults of replay.Delivery.
+	replayTimeout        = time.Minute
+	replayRefusalTimeout = 10 * time.Second
+	// The garbage collector runs rarely, but keeps the process under 100 MiB.
+	replayGCPercent   = 400
+	replayMemoryLimit = 64 << 20
+)
+
+type replayFlags struct {
+	since, until, resume        string
+	sink, to                    string
+	dryRun, stdout, undelivered bool
+	timeout                     time.Duration
+}
+
+func newReplay(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "replay --since TIME", Short: "Send delivered records again",
+		Long: "Sends the records that weir stored in a time range again, with their original ids and payloads. Use it " +
+			"when a destination has lost data, or to backfill a new one. It reaches as far back as wab.retention " +
+			"keeps records. A destination that does not deduplicate by id stores duplicates. The command reads the " +
+			"data directory, so it must run as weir's user or root, and works while the daemon is running or " +
+			"stopped. Exits with status 1 if any part of the range was not replayed.",
+		Example: `  weir replay --config weir.toml --since 2h --dry-run
+  weir replay --config weir.toml --since "yesterday 22:00" --until 06:00 --sink orders
+  weir replay --config weir.toml --since all --to warehouse.toml
+  weir replay --since 10m --stdout | jq -r .payload`,
+	}
+	var f replayFlags
+	flags := cmd.Flags()
+	flags.StringVar(&f.since, "since", "", `start of the range, like 2h, 1d, 14:00, "2026-12-29 14:00" or an RFC 3339 `+
+		"time, or all for every retained record")
+	flags.StringVar(&f.until, "until", "", "end of the range, exclusive (default: the start of the replay)")
+	flags.StringVar(&f.sink, "sink", "", "name of the sink, if there are several")
+	flags.StringVar(&f.to, "to", "", "send to the sink of this configuration file instead; implies --include-undelivered")
+	flags.BoolVar(&f.stdout, "stdout", false, "print JSON lines instead of sending; implies --include-undelivered")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "read and count the records, and send nothing")
+	flags.BoolVar(&f.undelivered, "include-undelivered", false,
+		"also send the records that are waiting, dead-lettered or given up")
+	flags.StringVar(&f.resume, "resume", "", "continue an incomplete replay, which prints this value")
+	flags.DurationVar(&f.timeout, "timeout", 0, "stop when attempts have failed for this long (default 1m, or 10s if "+
+		"the destination refuses the configuration or the remaining records)")
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "sink-name" { // as the other commands call it
+			return "sink"
+		}
+		return pflag.NormalizedName(name)
+	})
+	load := loader(cmd, func(src setting.Source) (config.Config, error) {
+		if f.stdout || f.to != "" {
+			return config.LoadWithoutDelivery(src)
+		}
+		return config.Load(src)
+	})
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		opts, err := f.options(flags, time.Now())
+		if err != nil {
+			return command.Usage(err)
+		}
+		cfg, err := load()
+		if err != nil {
+			return err
+		}
+		to, err := f.destination(&cfg)
+		if err != nil {
+			return command.Usage(err)
+		}
+		return f.run(cmd, s, &cfg, to, opts)
+	}
+	return cmd
+}
+
+// options checks the flags, and returns the range that they select.
+func (f *replayFlags) options(flags *pflag.FlagSet, now time.Time) (o replay.Options, err error) {
+	for _, name := range []string{"until", "sink", "to", "resume"} {
+		if flag := flags.Lookup(name); flag.Changed && flag.Value.String() == "" { // such as an unset shell variable
+			return o, fmt.Errorf("--%s is empty: give it a value, or leave it out", name)
+		}
+	}
+	switch {
+	case f.since == "":
+		return o, errors.New("--since is required: give a time like 2h, or all for every retained record")
+	case f.to != "" && (f.stdout || flags.Changed("sink-url")):
+		return o, errors.New("--to chooses the destination, so it cannot be used with --stdout or --sink-url")
+	case flags.Changed("timeout") && f.timeout <= 0:
+		return o, fmt.Errorf("--timeout is %v; it must be positive", f.timeout)
+	}
+	if !strings.EqualFold(f.since, sinceAll) {
+		if o.Since, err = replay.ParseTime(f.since, now); err != nil {
+			return o, fmt.Errorf("--since: %w", err)
+		}
+	}
+	if f.until != "" {
+		if o.Until, err = replay.ParseTime(f.until, now); err != nil {
+			return o, fmt.Errorf("--until: %w", err)
+		}
+	}
+	if f.resume != "" {
+		if o.Resume, err = replay.ParseRemainder(f.resume); err != nil {
+			return o, fmt.Errorf("--resume: %w", err)
+		}
+	}
+	switch {
+	case o.Since.After(now):
+		return o, fmt.Errorf("--since is %s, which is in the future: it is now %s. Check the date, the time zone and "+
+			"this machine's clock", o.Since.Format(time.RFC3339), now.Format(time.RFC3339))
+	case !o.Until.IsZero() && !o.Since.Before(o.Until):
+		return o, fmt.Errorf("--since is %s, which is not before --until, %s. A duration counts back from now, and a "+
+			"date means the start of that day", o.Since.Format(time.RFC3339), o.Until.Format(time.RFC3339))
+	}
+	return o, nil
+}
+
+func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to destination, o replay.Options) error {
+	ctx, stop := command.UntilSignal(cmd.Context())
+	defer stop()
+	defer debug.SetGCPercent(debug.SetGCPercent(replayGCPercent))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(replayMemoryLimit))
+	dir, err := openOwnDataDir(cfg.WAB.Dir)
+	if err != nil {
+		return askForConfig(cmd, err)
+	}
+	defer dir.Close() // read-only
+	o.Data = dir
+	o.Path = cfg.WAB.Dir
+	if o.Codec, err = cfg.WAB.Codec(); err != nil {
+		return err
+	}
+	if !f.undelivered && !f.stdout && f.to == "" {
+		o.DeliveredTo = to.sink.Name
+		if err := storeCursors(ctx, cfg); err != nil {
+			return err
+		}
+	}
+	plan, err := replay.NewPlan(ctx, o)
+	if ctx.Err() != nil {
+		return errors.New("interrupted before anything was sent: run the same command again")
+	}
+	if err != nil {
+		return err
+	}
+	f.printPlan(s.err, plan, to, o)
+	meter := newReplayMeter(s, f.stdout)
+	result, err := f.execute(ctx, s, plan, to, meter.show)
+	meter.clear()
+	if err != nil {
+		return err
+	}
+	if ctx.Err() != nil && len(result.Remainder) > 0 {
+		result.Problems = append(result.Problems, "interrupted")
+	}
+	if len(o.Codec.Missing()) > 0 && len(result.Problems) > 0 {
+		result.Problems = append(result.Problems, "a key is missing: pass a configuration that has it; see weir key list")
+	}
+	return f.printResult(cmd, s, plan, result, o)
+}
+
+func (f *replayFlags) execute(ctx context.Context, s streams, plan *replay.Plan, to destination,
+	progress func(replay.Progress),
+) (replay.Result, error) {
+	sources := to.sources(plan.Numbers)
+	if f.dryRun {
+		return plan.Count(ctx, sources, progress), nil
+	}
+	if f.stdout {
+		return plan.Print(ctx, s.out, sources, progress), nil
+	}
+	sink, err := to.open()
+	if err != nil {
+		return replay.Result{}, err
+	}
+	delivery := replay.Delivery{
+		Sink: sink, Drain: to.config.DrainOf(to.sink), Progress: progress,
+		Timeout: replayTimeout, RefusalTimeout: replayRefusalTimeout,
+	}
+	if f.timeout > 0 {
+		delivery.Timeout = f.timeout
+		delivery.RefusalTimeout = f.timeout
+	}
+	delivery.Drain.SourceSet = sources
+	delivery.Drain.RetryAfterMax = to.sink.MaxRetryAfter()
+	result, err := plan.Deliver(ctx, delivery)
+	if closeErr := sink.Close(); closeErr != nil {
+		result.Problems = append(result.Problems, "close the sink: "+closeErr.Error())
+	}
+	return result, err
+}
+
+// openOwnDataDir opens a data directory for its owner or root, whatever its permissions allow.
+func openOwnDataDir(path string) (*vfs.Dir, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, fmt.Errorf("data directory: %w", err)
+	}
+	user := uint32(os.Geteuid())
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && user != 0 && user != stat.Uid {
+		return nil, fmt.Errorf("the data directory %s belongs to user id %d: run weir replay as that user", path, stat.Uid)
+	}
+	return vfs.OpenDir(path)
+}
+
+// storeCursors has a running daemon save its cursors. A record that it delivered a moment ago would otherwise look
+// as if it were still waiting, and nobody would send it again.
+func storeCursors(ctx context.Context, cfg *config.Config) error {
+	socket := adminSocket(cfg)
+	if !isListening(socket) {
+		return nil
+	}
+	_, err := newAdminClient(socket).request(ctx, http.MethodPost, "/api/v1/drain/store-cursors", nil)
+	if err != nil {
+		return fmt.Errorf("ask the daemon which records it has delivered: %w; to replay without asking, pass "+
+			"--include-undelivered", err)
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+const (
+	pollInterval = 10 * time.Millisecond
+	// maxRefusedBytes limits the temporary dead-letter queue.
+	maxRefusedBytes = 64 << 20
+)
+
+// Delivery configures Plan.Deliver.
+type Delivery struct {
+	Sink  sinks.Sink // takes opened records; the caller closes it
+	Drain drain.Options
+	// Timeout is how long attempts may fail without any progress. RefusalTimeout replaces it for failures that
+	// rarely end by themselves: the endpoint refuses the configuration, or all records that are left.
+	Timeout, RefusalTimeout time.Duration
+	// Progress is called many times a second.
+	Progress func(Progress)
+}
+
+// Deliver sends the records, until all are finished, a timeout has passed or ctx is done.
+func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
+	if len(p.shards) == 0 {
+		return Result{}, nil
+	}
+	refused, remove, err := p.openTemporaryQueue()
+	if err != nil {
+		return Result{}, fmt.Errorf("create a directory for rejected records: %w; set TMPDIR to a writable one", err)
+	}
+	defer remove()
+	to.Drain.Linger = -1 // no more records will come
+	to.Drain.MaxAge = 0  // they are old on purpose
+	d, err := drain.New(p.shards, p.records.Wrap(to.Sink), refused, to.Drain)
+	if err != nil {
+		return Result{}, err
+	}
+	running, stop := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- d.Run(running) }()
+	p.await(ctx, d, refused, to)
+	stop()
+	if err := <-ended; err != nil {
+		return Result{}, err
+	}
+
+	last := p.observe(d, refused)
+	r := Result{Records: last.delivered}
+	if !last.atEnd && ctx.Err() == nil {
+		r.Problems = append(r.Problems, "the destination does not accept the records: "+last.lastError)
+	}
+	if last.itemsDiscarded > 0 {
+		r.Problems = append(r.Problems, fmt.Sprintf("the destination discarded %s of requests that it accepted",
+			units.Count(last.itemsDiscarded, "item")))
+	}
+	problems, err := p.collectRefused(refused)
+	r.Problems = append(r.Problems, problems...)
+	return p.complete(r), err
+}
+
+// openTemporaryQueue returns the dead-letter queue of this run. It is encrypted like the log.
+func (p *Plan) openTemporaryQueue() (store *deadletter.Store, remove func(), err error) {
+	const pattern = "weir-replay-"
+	path, err := os.MkdirTemp("", pattern)
+	if err != nil { // a container may have no other writable directory
+		path, err = os.MkdirTemp(p.opts.Path, pattern)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	dir, err := vfs.OpenDir(path)
+	if err != nil {
+		return nil, nil, errors.Join(err, os.RemoveAll(path))
+	}
+	store, err = deadletter.Open(dir, deadletter.Options{MaxBytes: maxRefusedBytes, Codec: p.opts.Codec})
+	if err != nil {
+		return nil, nil, errors.Join(err, dir.Close(), os.RemoveAll(path))
+	}
+	remove = func() { _ = errors.Join(store.Close(), dir.Close(), os.RemoveAll(path)) } // it holds only copies
+	return store, remove, nil
+}
+
+// observation sums up the state of the drain.
+type observation struct {
+	delivered, itemsDiscarded uint64
+	failures                  uint64
+	lastError                 string
+	atEnd                     bool // every record was delivered or is in the queue
+	retriesLeft               bool // the drain will retry records in the queue
+	refusing                  bool // see Delivery.RefusalTimeout
+}
+
+func (p *Plan) observe(d *drain.Drain, refused *deadletter.Store) (o observation) {
+	// A record is in the queue before the cursor passes it, so in this order none is missed.
+	o.atEnd = !slices.ContainsFunc(p.shards, func(s *shard) bool { return !s.atEnd() })
+	queue := refused.Stats()
+	o.retriesLeft = queue.Parked+queue.Requeued > 0
+	stats := d.Stats()
+	o.refusing = o.atEnd && stats.Requeued.Deferred == 0
+	var lastErrorAt time.Time
+	for _, s := range append(stats.Shards, stats.Requeued) {
+		o.delivered += s.Delivered
+		o.itemsDiscarded += s.ItemsDiscarded
+		o.failures += s.Failures
+		o.refusing = o.refusing || s.State >= drain.Held
+		if s.LastErrorAt.After(lastErrorAt) {
+			lastErrorAt = s.LastErrorAt
+			o.lastError = s.LastError
+		}
+	}
+	return o
+}
+
+// await returns when the drain should stop.
+func (p *Plan) await(ctx context.Context, d *drain.Drain, refused *deadletter.Store, to Delivery) {
+	tick := time.NewTicker(pollInterval)
+	defer tick.Stop()
+	var before observation
+	var failingSince time.Time // zero unless an attempt has failed since the last delivery
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		now := p.observe(d, refused)
+		if now.atEnd && !now.retriesLeft {
+			return
+		}
+		if now.atEnd && !before.atEnd {
+			d.RetryNow() // a parked record may otherwise wait for an hour
+		}
+		failedAgain := now.failures > before.failures
+		if now.delivered > before.delivered {
+			failingSince = time.Time{}
+		} else if failingSince.IsZero() && (failedAgain || now.refusing) {
+			failingSince = time.Now()
+		}
+		before = now
+
+		progress := Progress{Records: now.delivered, Percent: p.percent}
+		if !failingSince.IsZero() {
+			progress.LastError = now.lastError
+			failingFor := time.Since(failingSince)
+			// Only a new failure ends the wait, so a long Retry-After is obeyed.
+			if failedAgain && failingFor >= to.Timeout || now.refusing && failingFor >= to.RefusalTimeout {
+				return
+			}
+		}
+		to.Progress(progress)
+	}
+}
+
+// collectRefused tells the shards which records are in the queue, and describes the first of them.
+func (p *Plan) collectRefused(refused *deadletter.Store) (problems []string, err error) {
+	count := 0
+	opener := p.records.Opener()
+	for letter, err := range refused.List() {
+		if err != nil {
+			return nil, fmt.Errorf("read the rejected records: %w", err)
+		}
+		number, pos, _ := account.Place(letter.Segment, letter.Index)
+		i := slices.IndexFunc(p.shards, func(s *shard) bool { return s.number == number })
+		p.shards[i].noteRefused(pos)
+		count++
+		if count <= maxProblems {
+			_ = opener.Restore(&letter.Record) // then it keeps the id that this log gave it
+			problems = append(problems, fmt.Sprintf("  %s: %s", letter.ID, sinks.CleanReason(letter.Reason)))
+		}
+	}
+	if count == 0 {
+		return nil, nil
+	}
+	return slices.Insert(problems, 0, "the destination rejected or failed on "+units.Count(count, "record")+":"), nil
+}

@@ -1,0 +1,216 @@
+// Package replay sends stored records again. It takes no lock on the data directory, and changes no segment, cursor
+// or balance, so the daemon may be running.
+//
+// NewPlan turns a time range into a set of positions for each shard. Plan.Deliver passes those records through a
+// drain of its own, and Plan.Print and Plan.Count only read them.
+//
+//	a record in the range                       is
+//	that the sink has finished, or never had    sent, if the sink's routes take it
+//	that waits in the sink's backlog            left to the daemon, and counted in Plan.Undelivered
+//	in the sink's dead-letter queue             the same
+//	that the sink gave up                       the same
+//	whose segment was deleted before the plan   reported in Plan.Missing
+//	that is deleted, damaged or locked later    reported in Result.Problems
+//	that the destination does not accept        the same
+package replay
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/retained"
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// Options selects the records of a replay.
+type Options struct {
+	Data  vfs.FS
+	Path  string // of Data
+	Codec *segment.Codec
+	// Since is inclusive, and Until is exclusive. A zero time is no bound.
+	Since, Until time.Time
+	// DeliveredTo, unless it is empty, names the sink whose undelivered records are left out.
+	DeliveredTo string
+	// Resume, unless it is nil, limits the replay to what an earlier one has left.
+	Resume Remainder
+}
+
+// Plan is a snapshot of the records to replay. It can be run once.
+type Plan struct {
+	Numbers config.Numbers
+	// Retains is false if the daemon last ran with retention off.
+	Retains bool
+	// Missing describes each part of the range that is not available.
+	Missing     []string
+	Undelivered Undelivered
+
+	opts    Options
+	window  window
+	records *opening.Table
+	shards  []*shard
+}
+
+// window is a range of append times in Unix nanoseconds. until is exclusive.
+type window struct{ since, until int64 }
+
+// overlaps reports whether any time from first to last is in w.
+func (w window) overlaps(first, last int64) bool { return last >= w.since && first < w.until }
+
+// NewPlan finds the records that o selects. It scans only the active segments and those at the ends of the range.
+func NewPlan(ctx context.Context, o Options) (*Plan, error) {
+	o.Data = retained.FollowRenames(o.Data)
+	p := &Plan{opts: o, window: window{math.MinInt64, math.MaxInt64}}
+	if !o.Since.IsZero() {
+		p.window.since = o.Since.UnixNano()
+	}
+	if !o.Until.IsZero() {
+		p.window.until = o.Until.UnixNano()
+	}
+	instance, err := inventory.Instance(o.Data)
+	if err != nil {
+		return nil, fmt.Errorf("%s is not a data directory that this user can read: %w", o.Path, err)
+	}
+	// The cursors come first, so that the listing has every segment before them.
+	undelivered, err := readUndelivered(o)
+	if err != nil {
+		return nil, err
+	}
+	listed, err := retained.List(o.Data)
+	if err != nil {
+		return nil, err
+	}
+	p.Numbers, err = inventory.ReadNumbers(o.Path)
+	if err != nil {
+		return nil, err
+	}
+	p.records = p.Numbers.Opening(instance)
+	for _, dir := range listed {
+		p.Retains = p.Retains || dir.Horizon.Exists()
+		p.addShard(ctx, dir, undelivered[dir.Number])
+	}
+	p.Missing = shorten(p.Missing)
+	return p, ctx.Err()
+}
+
+func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered undeliveredRanges) {
+	s := &shard{number: dir.Number, data: p.opts.Data, codec: p.opts.Codec, wanted: tally.Ranges{everything()}}
+	if p.opts.Resume != nil {
+		s.wanted = p.opts.Resume[dir.Number]
+	}
+	var present []*segmentFile
+	for _, listed := range dir.Segments {
+		if ctx.Err() != nil {
+			return
+		}
+		f := &segmentFile{Segment: listed, shard: s}
+		present = append(present, f)
+		inWindow, err := f.selectRecords(p.window)
+		if err != nil {
+			p.addUnreadable(f, err)
+			continue
+		}
+		if f.lostItsEnd() {
+			p.Missing = append(p.Missing, f.Address()+" is damaged: records at its end may be missing")
+		}
+		leftOut := undelivered
+		if f.Retained {
+			leftOut.waiting = nil // the daemon never reads it again, even if it has lost its cursor
+		}
+		selected := p.Undelivered.remove(intersect(inWindow, s.wanted), leftOut)
+		if len(selected) > 0 {
+			s.files = append(s.files, f)
+			s.selected = append(s.selected, selected...)
+		}
+	}
+	for _, g := range findGaps(dir.Horizon, present) {
+		p.addGap(s, g)
+	}
+	if len(s.selected) > 0 {
+		s.cursor = s.selected[0].From
+		p.shards = append(p.shards, s)
+	}
+}
+
+func (p *Plan) addUnreadable(f *segmentFile, err error) {
+	wasUnused := isDeleted(err) && f.isActive() // a daemon that stops removes its empty segments
+	if wasUnused && p.Retains || !f.shard.wants(segmentRange(f.Number, f.Number+1)) {
+		return
+	}
+	p.Missing = append(p.Missing, fmt.Sprintf("%s was not replayed: %s", f.Address(), describeOpenError(err)))
+}
+
+func (p *Plan) addGap(s *shard, g gap) {
+	fromTheOldest := p.opts.Since.IsZero() && p.opts.Resume == nil
+	if g.expired && fromTheOldest || !s.wants(g.positions) || !p.window.overlaps(g.first, g.last) {
+		return
+	}
+	p.Missing = append(p.Missing, fmt.Sprintf("shard %d: %v", s.number, g))
+}
+
+// Result says what a replay has done.
+type Result struct {
+	Records uint64 // accepted by the destination, printed or counted
+	Bytes   uint64 // of their stored payloads; not set by Deliver
+	// Problems says why other records were not. It does not repeat Plan.Missing.
+	Problems []string
+	// Remainder has the records that are still to be replayed. It is empty if there are none.
+	Remainder Remainder
+}
+
+// Progress is the state of a running replay.
+type Progress struct {
+	Records   uint64        // as in Result
+	Percent   func() uint64 // takes a pass over the plan
+	LastError string        // while delivery is failing
+}
+
+func (p *Plan) percent() uint64 {
+	var total, left uint64
+	for _, s := range p.shards {
+		total += s.selected.Count()
+		left += s.selected.Without(s.passed()).Count()
+	}
+	return 100 * (total - left) / cmp.Or(total, 1)
+}
+
+// complete adds what the shards have not finished to r.
+func (p *Plan) complete(r Result) Result {
+	r.Remainder = Remainder{}
+	var unread []string
+	for _, s := range p.shards {
+		unread = append(unread, s.problems()...)
+		if left := s.remainder(); len(left) > 0 {
+			r.Remainder[s.number] = left
+		}
+	}
+	r.Problems = append(r.Problems, shorten(unread)...)
+	return r
+}
+
+// maxProblems limits each list of problems, because a missing key affects every segment.
+const maxProblems = 10
+
+func shorten(problems []string) []string {
+	if len(problems) <= maxProblems {
+		return problems
+	}
+	return append(problems[:maxProblems:maxProblems], fmt.Sprintf("and %d more", len(problems)-maxProblems))
+}
+
+// segmentRange returns the positions of the segments from first up to, but not including, end.
+func segmentRange(first, end uint64) wab.Range {
+	return wab.Range{From: wab.Position{Segment: first}, To: wab.Position{Segment: end}}
+}
+
+func everything() wab.Range { return segmentRange(0, math.MaxUint64) }
+
+func intersect(a, b tally.Ranges) tally.Ranges { return a.Without(a.Without(b)) }

@@ -1,0 +1,174 @@
+package replay
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// shard presents the selected records of a shard as a log whose cursor is in memory. It implements segfile.Shard,
+// and drain.Shard with its optional methods.
+type shard struct {
+	number   int
+	data     vfs.FS
+	codec    *segment.Codec
+	wanted   tally.Ranges   // everything, or what Options.Resume has
+	files    []*segmentFile // those with selected records
+	selected tally.Ranges   // no range spans segments
+
+	mu       sync.Mutex
+	cursor   wab.Position
+	finished []wab.Range // ahead of the cursor
+	refused  []wab.Range // passed by the cursor, but not accepted
+	unread   map[*segmentFile]unreadRecords
+}
+
+type unreadRecords struct {
+	positions tally.Ranges
+	reason    string // for the first of them
+}
+
+func (s *shard) wants(r wab.Range) bool { return len(intersect(tally.Ranges{r}, s.wanted)) > 0 }
+
+func (s *shard) end() wab.Position { return s.selected[len(s.selected)-1].To }
+
+func (s *shard) From(pos wab.Position) segfile.Segment {
+	i := sort.Search(len(s.files), func(i int) bool { return s.files[i].Number >= pos.Segment })
+	if i == len(s.files) {
+		return nil
+	}
+	return s.files[i]
+}
+
+func (s *shard) Await(ctx context.Context, pos wab.Position) error {
+	if !pos.Before(s.end()) {
+		<-ctx.Done() // the plan never grows
+	}
+	return ctx.Err()
+}
+
+func (s *shard) NewReader(from wab.Position) *wab.Reader { return segfile.NewReader(s, from) }
+
+// Received makes the drain skip the records that are not selected.
+func (s *shard) Received(_ record.Source, pos wab.Position) bool { return !s.selected.Has(pos) }
+
+func (*shard) Rewound(wab.Position) bool { return true }
+
+func (s *shard) Cursor() (wab.Position, []wab.Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cursor, nil
+}
+
+func (s *shard) Confirm(pos wab.Position, marks []wab.Position) { s.ConfirmRanges(pos, marks, nil) }
+
+func (s *shard) ConfirmRanges(pos wab.Position, _ []wab.Position, finished []wab.Range) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cursor = pos
+	s.finished = slices.Clone(finished)
+}
+
+func (s *shard) Finished() []wab.Range {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.finished)
+}
+
+func (*shard) StoreCursor() error { return nil }
+
+func (s *shard) Stats() wab.Stats {
+	cursor, _ := s.Cursor()
+	return wab.Stats{Shard: s.number, Confirmed: cursor, Committed: s.end(), Appended: s.end()}
+}
+
+func (s *shard) SegmentStates(limit int) (states []wab.SegmentState) {
+	for _, f := range s.files[max(0, len(s.files)-limit):] {
+		states = append(states, wab.SegmentState{Number: f.Number, Records: f.extent.Records})
+	}
+	return states
+}
+
+func (s *shard) atEnd() bool {
+	cursor, _ := s.Cursor()
+	return !cursor.Before(s.end())
+}
+
+// passed returns the positions that the run has dealt with, whatever the outcome.
+func (s *shard) passed() tally.Ranges {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return tally.Union([]wab.Range{{To: s.cursor}}, s.finished)
+}
+
+// noteUnread notes records of f that a reader has skipped. Several readers may report the same ones.
+func (s *shard) noteUnread(f *segmentFile, positions tally.Ranges, reason string) {
+	positions = intersect(positions, s.selected)
+	if len(positions) == 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unread == nil {
+		s.unread = map[*segmentFile]unreadRecords{}
+	}
+	known, ok := s.unread[f]
+	if !ok {
+		known.reason = reason
+	}
+	known.positions = tally.Union(known.positions, positions)
+	s.unread[f] = known
+}
+
+func (s *shard) noteRefused(pos wab.Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.refused = append(s.refused, tally.Run(pos, 1))
+}
+
+// problems describes the records that could not be read.
+func (s *shard) problems() (all []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.files {
+		if u, ok := s.unread[f]; ok {
+			all = append(all, fmt.Sprintf("could not replay %s of %s: %s", units.Count(u.positions.Count(), "record"),
+				f.Address(), u.reason))
+		}
+	}
+	return all
+}
+
+// remainder returns a few ranges that cover every selected record that was not replayed.
+func (s *shard) remainder() tally.Ranges {
+	passed := s.passed()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	failed := slices.Clone(s.refused)
+	for _, u := range s.unread {
+		failed = append(failed, u.positions...)
+	}
+	replayed := passed.Without(tally.Union(failed))
+	left := s.selected.Without(replayed)
+	if len(left) == 0 {
+		return nil
+	}
+	// left has a range for each segment. The next plan drops what lies between them again.
+	hull := tally.Ranges{{From: left[0].From, To: left[len(left)-1].To}}
+	left = intersect(hull.Without(replayed), s.wanted)
+	if len(left) > maxRemainderRanges {
+		left = left[:maxRemainderRanges]
+		left[len(left)-1].To = hull[0].To
+	}
+	return left
+}
