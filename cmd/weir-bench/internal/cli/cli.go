@@ -129,6 +129,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newHTTPClient(out),
 		newLoad(out),
 		newDrain(),
+		newReplay(),
 		newDelivery(),
 		newUpgrade(out),
 		newWear(out),
