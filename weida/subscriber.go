@@ -18,6 +18,8 @@ import (
 // number of segments, and anything else matches literally. The empty filter matches every topic.
 // Filters are sent to every peer and resent after a redial. Subscriptions are not acknowledged, and
 // messages published while a link is down are missed.
+//
+// To consume from a queue, prefer package weida/queue, which manages credit and settlement.
 type Subscriber struct {
 	links
 	queue   chan Incoming
@@ -26,13 +28,19 @@ type Subscriber struct {
 	mu         sync.Mutex
 	filters    []string // in subscription order
 	announcers map[*announcer]struct{}
+	credits    map[string]credits // by URL, from its first link until Disconnect
+	consumes   bool               // Grant has given credit
 }
+
+// urlKey is the context key under which Connect tells attach the address of a link.
+type urlKey struct{}
 
 // Subscriber returns an unconnected Subscriber with no filters. The caller must close it.
 func (rt *Runtime) Subscriber(tlsConf ClientTLS) *Subscriber {
 	s := &Subscriber{
 		links: links{rt.dialler.NewPeers(tlsConf)}, queue: make(chan Incoming, rt.host.Options.EndpointQueue),
 		refused: make(chan error, 1), announcers: make(map[*announcer]struct{}),
+		credits: make(map[string]credits),
 	}
 	s.set.Attach = s.attach
 	return s
@@ -40,16 +48,56 @@ func (rt *Runtime) Subscriber(tlsConf ClientTLS) *Subscriber {
 
 // Connect is like Peer.Connect, and also sends the filters before returning. Over a Unix socket it
 // returns ErrUnsupported if Limits.MaxParkedReverse is negative, since no message could arrive.
-func (s *Subscriber) Connect(ctx context.Context, url string) error { return s.set.Connect(ctx, url) }
+func (s *Subscriber) Connect(ctx context.Context, url string) error {
+	return s.set.Connect(context.WithValue(ctx, urlKey{}, url), url)
+}
+
+// Disconnect is like Peer.Disconnect, and also discards the unused credit of url.
+func (s *Subscriber) Disconnect(url string) error {
+	err := s.links.Disconnect(url)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.credits, url)
+	return err
+}
 
 // Recv returns the next transfer from any peer as soon as its header arrives; reading the payload
 // may block. It returns ErrClosed after Close, or ctx's error.
 //
 // It returns ErrRejected if a peer refuses the subscription and no other peer is connected. The
 // subscriber keeps redialling, so a later call succeeds once the peer allows it.
+//
+// Recv skips a queue's deliveries whose link has closed, because the queue has taken them back.
 func (s *Subscriber) Recv(ctx context.Context) (*IncomingTransfer, error) {
-	in, err := session.TakeUnlessRefused(ctx, s.queue, s.set.Namespace.Done, s.refused, "subscriber")
-	return in.Transfer, err
+	for {
+		in, err := session.TakeUnlessRefused(ctx, s.queue, s.set.Namespace.Done, s.refused, "subscriber")
+		if err != nil {
+			return nil, err
+		}
+		if s.accept(in.Transfer) {
+			return in.Transfer, nil
+		}
+		_ = in.Transfer.Close() // it always returns nil
+	}
+}
+
+// accept charges a delivery to the credit of its link. It returns false if that link has closed.
+func (s *Subscriber) accept(t *IncomingTransfer) bool {
+	if !slices.Contains(t.Meta().Report.Levels, LevelProcessed) {
+		return true // it is not from a queue
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.consumes {
+		return true
+	}
+	for a := range s.announcers {
+		if a.c.Link.Done() == t.Gone() && a.c.Link.Err() == nil {
+			s.credits[a.url].charge(s.filters, t.Meta())
+			return true
+		}
+	}
+	return false
 }
 
 // Subscribe adds a filter without blocking. It fails with ErrInvalidFilter, or with
@@ -76,15 +124,22 @@ func (s *Subscriber) Unsubscribe(filter string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.filters = slices.DeleteFunc(s.filters, func(f string) bool { return f == filter })
+	for _, accounts := range s.credits {
+		delete(accounts, filter)
+	}
 	s.wakeAllLocked()
 }
 
-// Grant allows each currently connected queue to deliver limit messages on filter. The limit is a
-// cumulative total since the subscription started, not a window: raise it to receive more. Lowering
-// it has no effect. It resets to 0 on reconnect, so call Grant again on each Connected event.
+// Grant allows each queue that Connect has reached to deliver limit messages on filter. The limit is a
+// cumulative total of the messages that Recv returns, not a window: raise it to receive more. Lowering
+// it has no effect.
 //
-// Grant does not block. It fails with ErrInvalidFilter, ErrNotSubscribed, or ErrNotConnected if no
-// peer is live.
+// Unused credit carries over a reconnect, so the caller can keep counting. It may instead restart its
+// count on each Connected event: the first limit after a reconnect that is no higher than the limit
+// before the reconnect allows that many messages from then on.
+//
+// Grant does not block. It fails with ErrInvalidFilter or ErrNotSubscribed. If no peer is live it returns
+// ErrNotConnected, but a raised limit still applies to the queues that are being redialled.
 func (s *Subscriber) Grant(filter string, limit uint64) error {
 	if err := checkFilter(filter); err != nil {
 		return message.Failed("grant", filter, err)
@@ -94,15 +149,35 @@ func (s *Subscriber) Grant(filter string, limit uint64) error {
 	if !slices.Contains(s.filters, filter) {
 		return message.Failed("grant", filter, ErrNotSubscribed)
 	}
+	for url, accounts := range s.credits {
+		s.consumes = true
+		if accounts[filter] == nil {
+			accounts[filter] = &credit{}
+		}
+		if s.connectedLocked(url) {
+			accounts[filter].grant(limit)
+		} else {
+			accounts[filter].raise(limit)
+		}
+	}
 	if len(s.announcers) == 0 {
 		return message.Failed("grant", filter, ErrNotConnected)
 	}
 	for a := range s.announcers {
-		a.c.Consumes.Store(true)
-		a.grants[filter] = max(a.grants[filter], limit)
+		a.queueGrantLocked(filter)
 	}
 	s.wakeAllLocked()
 	return nil
+}
+
+// connectedLocked reports whether url has a link that is not about to be replaced.
+func (s *Subscriber) connectedLocked(url string) bool {
+	for a := range s.announcers {
+		if a.url == url && a.c.Link.Err() == nil && !a.c.IsLeaving() {
+			return true
+		}
+	}
+	return false
 }
 
 // Release is like Close, but tells a queue that the deliveries which are neither settled nor returned have
@@ -133,6 +208,7 @@ func checkFilter(filter string) error {
 type announcer struct {
 	s    *Subscriber
 	c    *session.Conn
+	url  string
 	path string
 	wake chan struct{} // signaled when there may be changes to send
 
@@ -142,7 +218,31 @@ type announcer struct {
 	grants map[string]uint64 // unsent grants by filter; guarded by s.mu
 }
 
-// attach sets up a new link: it routes transfers for path to the subscriber and sends the filters.
+// queueGrantLocked schedules a CREDIT frame with the link's current limit for filter.
+func (a *announcer) queueGrantLocked(filter string) {
+	if account := a.s.credits[a.url][filter]; account != nil {
+		a.c.Consumes.Store(true)
+		a.grants[filter] = max(a.grants[filter], account.allowed)
+	}
+}
+
+// inheritCreditLocked gives a new link the credit that its address has left.
+func (a *announcer) inheritCreditLocked() {
+	s := a.s
+	if s.credits[a.url] == nil {
+		s.credits[a.url] = credits{}
+	}
+	if s.connectedLocked(a.url) {
+		return // two calls of Connect are racing, which is not a reconnect
+	}
+	for filter, account := range s.credits[a.url] {
+		account.reconnect()
+		a.queueGrantLocked(filter)
+	}
+}
+
+// attach sets up a new link: it routes transfers for path to the subscriber, and sends the filters and
+// their credit.
 func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) error {
 	if err := c.CheckParked(); err != nil {
 		return err
@@ -154,7 +254,9 @@ func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) e
 		s: s, c: c, path: path, wake: make(chan struct{}, 1), sent: make(map[string][]session.FrameReceipt),
 		grants: make(map[string]uint64),
 	}
+	a.url, _ = ctx.Value(urlKey{}).(string)
 	s.mu.Lock()
+	a.inheritCreditLocked()
 	s.announcers[a] = struct{}{}
 	select {
 	case <-s.refused: // it was about an earlier link

@@ -27,7 +27,8 @@ type Peers struct {
 	tlsConf   identity.ClientTLS
 	Namespace *session.Namespace // routes streams opened by the peers
 	events    eventLog
-	// Attach, if not nil, runs on each new link before the link is used.
+	// Attach, if not nil, runs on each new link before the link is used. Its context has the values of the
+	// one that was passed to Connect, also on a redial.
 	Attach func(ctx context.Context, c *session.Conn, path string) error
 	// NoReceipts disables receipts, which account for 10-25% of a transfer's CPU time. It must be
 	// set before the first Connect.
@@ -83,7 +84,7 @@ func (s *Peers) Connect(ctx context.Context, url string) error {
 		addr = addr.WithPin(peer) // later connections must reach the same peer
 	}
 	sl := &slot{url: url, addr: addr, conn: c}
-	sl.ctx, sl.cancel = context.WithCancel(context.Background())
+	sl.ctx, sl.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	if !s.add(sl) {
 		sl.cancel()
 		c.Close(transport.CodeNoError, "")

@@ -119,8 +119,9 @@ func (o *subCmd) run(cmd *cobra.Command, addresses []string) (err error) {
 	return err
 }
 
-// grant grants credit for --count messages, or unlimited credit. A new link starts with none, so it
-// grants again after each reconnect until the subscriber is closed.
+// grant grants credit for --count messages, or unlimited credit, on each new link until the subscriber is
+// closed. The credit that carries over a reconnect is not enough: an address that takes over has none, and
+// an incomplete message uses credit without counting towards --count.
 func (o *subCmd) grant(sub *weida.Subscriber) {
 	limit := uint64(math.MaxInt64)
 	if o.count > 0 {
