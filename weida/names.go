@@ -571,6 +571,7 @@ type (
 	//   - Finished reports whether the receiver has ended the report itself, and not by losing its link.
 	//   - ID identifies the report on its link.
 	//   - Offset returns the offset for a level and whether one has been reported.
+	//   - Rejected reports whether the receiver has called Reporter.Reject.
 	//   - Snapshot returns a copy of the offsets reported so far.
 	//   - Wait waits until level l reaches offset. Errors are as for Changed.
 	Cursors = report.Cursors
@@ -583,6 +584,8 @@ type (
 	//     even if nothing was reported; a queue takes that to mean that the message was not processed and
 	//     may go to another consumer.
 	//   - Levels returns the requested levels.
+	//   - Reject is like Finish, but asks a queue to move the message to its dead-letter queue without
+	//     further attempts. A queue that has none requeues the message. Reject has no effect after Finish.
 	//   - Report records that the first offset bytes of the payload have reached level l. It ignores
 	//     unrequested levels and offsets that move backwards. LevelProcessed implies LevelAccepted.
 	//     It does not block.

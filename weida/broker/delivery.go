@@ -174,7 +174,7 @@ func (s *queueServer) applyReportsLocked(c *consumer, match func(Key) bool) {
 		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= d.bytes {
 			s.settleLocked(d.all...)
 		} else if finished {
-			s.returnedLocked(d.all)
+			s.unprocessedLocked(d, cursors)
 		}
 	}
 }
@@ -187,6 +187,17 @@ func (s *queueServer) settleLocked(all ...Delivery) {
 			s.relayLocked(d.Seq, true, uint64(d.Message.size()))
 		}
 	}
+}
+
+// unprocessedLocked ends a transfer whose report has ended without settling it. A rejection needs a
+// dead-letter queue, since the broker never drops a message, and cannot say which message of a batch it means.
+func (s *queueServer) unprocessedLocked(d *sent, report *weida.Cursors) {
+	canReject := s.takeDeadLetter != nil && len(d.all) == 1
+	if canReject && report.Rejected() {
+		s.q.reject(d.Delivery)
+		return
+	}
+	s.returnedLocked(d.all)
 }
 
 // returnedLocked requeues the deliveries of a transfer that the consumer has given back.
@@ -376,7 +387,7 @@ func (s *queueServer) watch(ctx context.Context, c *consumer, d *sent, cursors *
 		if err == nil {
 			s.settleLocked(d.all...)
 		} else {
-			s.returnedLocked(d.all)
+			s.unprocessedLocked(d, cursors)
 		}
 		q.heard(d.Key)
 	})

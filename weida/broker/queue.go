@@ -428,15 +428,31 @@ func (q *Queue) Failed(seq Seq, attempt uint64) {
 // putBack marks a message as ready, or as dead if it has reached MaxAttempts.
 func (q *Queue) putBack(e *entry) {
 	if q.outOfAttempts(e) {
-		q.setState(e, dead)
-		q.limitUnsettled(e)
-		q.effects.Dead = append(q.effects.Dead, Delivery{Seq: e.seq, Attempt: e.attempts, Message: e.message})
+		q.markDead(e)
 		return
 	}
 	q.setState(e, ready)
 	for _, s := range q.subs {
 		s.scannedTo = min(s.scannedTo, e.seq-1)
 	}
+}
+
+// markDead hands a message over for the dead-letter queue.
+func (q *Queue) markDead(e *entry) {
+	q.setState(e, dead)
+	q.limitUnsettled(e)
+	q.effects.Dead = append(q.effects.Dead, Delivery{Seq: e.seq, Attempt: e.attempts, Message: e.message})
+}
+
+// reject makes a dead letter of d's message, unless d is no longer outstanding.
+func (q *Queue) reject(d Delivery) {
+	if !q.outstanding(d) {
+		return
+	}
+	e := q.bySeq.Get(d.Seq)
+	q.takeBack(e)
+	q.markDead(e)
+	q.scan()
 }
 
 // unassign removes e from its subscription's unsettled deliveries.

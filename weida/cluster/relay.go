@@ -312,6 +312,8 @@ func (r *relay) deliver(ctx context.Context, w *reports, in *weida.IncomingTrans
 		switch err := cursors.Wait(w.ctx, weida.LevelProcessed, uint64(size)); {
 		case err == nil:
 			reporter.Report(weida.LevelProcessed, uint64(size))
+		case cursors.Rejected():
+			reporter.Reject()
 		case cursors.Finished(): // the consumer has returned it
 		case w.ctx.Err() != nil || r.gone():
 			w.interrupted(unreported{cursors.ID(), meta.DeliveryAttempt, receipt, reporter})

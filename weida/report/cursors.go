@@ -88,7 +88,12 @@ type Cursors struct {
 	mu       sync.Mutex
 	offsets  map[message.Level]uint64
 	finished bool
+	rejected bool
 }
+
+// levelRejected marks a rejection (docs/weida-protocol.md, "Settlement"). No sender requests this level, so
+// one that does not know it ignores the record.
+const levelRejected message.Level = 0x77656905
 
 // ErrReportEnded is returned by Changed once the receiver has ended the report or the link has
 // closed.
@@ -117,6 +122,13 @@ func (c *Cursors) Finished() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.finished
+}
+
+// Rejected reports whether the receiver has called Reporter.Reject.
+func (c *Cursors) Rejected() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.rejected
 }
 
 // Changed waits until an offset has changed since the last call. It returns ErrReportEnded if there
@@ -165,6 +177,11 @@ func (c *Cursors) Close() error {
 
 // apply applies a record, ignoring unrequested levels and offsets that move backwards.
 func (c *Cursors) apply(r wire.Record) {
+	if r.Level == levelRejected {
+		c.mu.Lock()
+		c.rejected = true
+		c.mu.Unlock()
+	}
 	if !slices.Contains(c.levels, r.Level) {
 		return
 	}

@@ -26,6 +26,7 @@ type Reporter struct {
 	offsets  map[message.Level]uint64
 	started  bool
 	finished bool
+	rejected bool
 	ended    bool // the writer has stopped
 }
 
@@ -75,6 +76,17 @@ func (r *Reporter) Finish() {
 	if updated {
 		r.signal()
 	}
+}
+
+// Reject is like Finish, but asks a queue to move the message to its dead-letter queue without further
+// attempts. A queue that has none requeues the message. Reject has no effect after Finish.
+func (r *Reporter) Reject() {
+	r.mu.Lock()
+	if !r.finished {
+		r.rejected = true
+	}
+	r.mu.Unlock()
+	r.Finish()
 }
 
 // signal wakes the writer goroutine, starting it on first use. No stream is opened before then.
@@ -265,6 +277,9 @@ func (r *Reporter) unsent(sent map[message.Level]uint64, step uint64) (records [
 		}
 		records = append(records, wire.Record{Level: l, Offset: offset})
 		far = far || offset-before >= step
+	}
+	if r.rejected {
+		records = append(records, wire.Record{Level: levelRejected})
 	}
 	return records, r.finished, far
 }
