@@ -92,6 +92,16 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 	}
 }
 
+// The worker in docs/weida-queues.md fits on half a screen, and compiles.
+func TestDocumentWorker(t *testing.T) {
+	_, program, _ := strings.Cut(section(t, "../../docs/weida-queues.md", "A complete worker"), "```go\n")
+	program, _, _ = strings.Cut(program, "```")
+	if lines := strings.Count(program, "\n"); lines > 28 {
+		t.Errorf("the program has %d lines, want at most 28", lines)
+	}
+	launchtest.BuildSource(t, program)
+}
+
 // TestDocumentProgram runs the program in docs/weida.md and compares its output with the document.
 func TestDocumentProgram(t *testing.T) {
 	parts := strings.Split(section(t, "../../docs/weida.md", "A first program"), "\n```")

@@ -19,7 +19,7 @@ func TestSettlementsSurviveConsumerDrain(t *testing.T) {
 	l := rt.Listener()
 	binding, err := l.BindUnix(filepath.Join(t.TempDir(), "s"))
 	must(t, err)
-	b, err := broker.New(l, queue("/q", broker.Config{MaxUnsettled: share}))
+	b, err := broker.New(l, oneQueue("/q", broker.Config{MaxUnsettled: share}))
 	must(t, err)
 	ctx, stop := context.WithCancel(t.Context())
 	serveErr := make(chan error, 1)

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"time"
 
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/broker/wabstore"
+	"github.com/weir-agent/weir/weida/queue"
 )
 
 // orExit returns v, or exits if err is not nil.
@@ -51,26 +51,25 @@ func Example() {
 	address, stop := serveJobs(rt)
 	defer stop()
 
-	producer := rt.Requester(weida.ClientTLS{})
-	check(producer.Connect(ctx, address))
-	confirm := orExit(producer.Request(ctx, weida.Meta{}, []byte("resize cat.jpg")))
-	fmt.Println(confirm.Meta().Achieved.Value)
+	producer := orExit(queue.DialProducer(ctx, queue.ProducerOptions{Runtime: rt}, address))
+	defer producer.Close()
+	fmt.Println(orExit(producer.Send(ctx, queue.Message{Body: []byte("resize cat.jpg")})))
 
-	worker := rt.Subscriber(weida.ClientTLS{})
-	check(worker.Subscribe(""))
-	check(worker.Connect(ctx, address))
-	check(worker.Grant("", 10)) // 10 messages in total, not at a time
-	job := orExit(worker.Recv(ctx))
-	work := orExit(job.Collect(1000))
-	fmt.Println(string(work))
-	job.Settle(len(work))
+	worker := orExit(queue.DialConsumer(ctx, queue.ConsumerOptions{Runtime: rt}, address))
+	defer worker.Close()
+	for job, err := range worker.Messages(ctx) {
+		check(err)
+		fmt.Println(string(job.Body))
+		job.Ack()
+		check(worker.Close()) // this ends the loop
+	}
 	// Output:
 	// stored
 	// resize cat.jpg
 }
 
-// When a broker or a cluster's node dies, a request may fail whether or not its message was stored. A
-// producer resends it with the same record id, and the queue stores it once.
+// A producer that crashes does not know whether its last message was stored. If it sends the message again
+// with the same ID, the queue deduplicates it.
 func Example_resend() {
 	ctx := context.Background()
 	rt := orExit(weida.NewRuntime(weida.Options{}))
@@ -78,36 +77,24 @@ func Example_resend() {
 	address, stop := serveJobs(rt)
 	defer stop()
 
-	// In a cluster, connect to each node. Connect tries only once, so repeat it for one that was down.
-	producer := rt.Requester(weida.ClientTLS{}) // with an Identity if the broker lists its clients
-	check(producer.Connect(ctx, address))
+	producer := orExit(queue.DialProducer(ctx, queue.ProducerOptions{Runtime: rt}, address))
+	defer producer.Close()
 	send := func(order string) {
-		id := sha256.Sum256([]byte(order)) // the same for each attempt
-		meta := weida.Meta{Extensions: []weida.Extension{{Key: broker.RecordIDExtension, Value: string(id[:])}}}
-		for {
-			attempt, cancel := context.WithTimeout(ctx, 10*time.Second)
-			_, err := producer.Request(attempt, meta, []byte(order))
-			cancel()
-			if err == nil {
-				return
-			}
-			log.Print(err)
-			time.Sleep(time.Second)
-		}
+		orExit(producer.Send(ctx, queue.Message{Body: []byte(order), ID: sha256.Sum256([]byte(order))}))
 	}
 	send("order 1")
 	send("order 1") // as if its confirm had been lost
 	send("order 2")
 
-	worker := rt.Subscriber(weida.ClientTLS{})
-	check(worker.Subscribe(""))
-	check(worker.Connect(ctx, address))
-	check(worker.Grant("", 2))
-	for range 2 {
-		job := orExit(worker.Recv(ctx))
-		order := orExit(job.Collect(1000))
-		fmt.Println(string(order))
-		job.Settle(len(order))
+	worker := orExit(queue.DialConsumer(ctx, queue.ConsumerOptions{Runtime: rt}, address))
+	defer worker.Close()
+	for job, err := range worker.Messages(ctx) {
+		check(err)
+		fmt.Println(string(job.Body))
+		job.Ack()
+		if string(job.Body) == "order 2" {
+			break
+		}
 	}
 	// Output:
 	// order 1

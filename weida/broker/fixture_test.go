@@ -214,6 +214,6 @@ func (s *store) failWith(err error) {
 	s.mu.Unlock()
 }
 
-func queue(path string, c broker.Config) broker.Options {
+func oneQueue(path string, c broker.Config) broker.Options {
 	return broker.Options{Queues: []broker.QueueOptions{{Path: path, Config: c}}}
 }

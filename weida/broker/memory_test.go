@@ -17,7 +17,7 @@ func withLinkMemory(t *testing.T, queueBytes int, f func(t *testing.T, w *fixtur
 	synctest.Test(t, func(t *testing.T) {
 		f(t, newFixtureWith(t, weida.Options{
 			LinkMemory: 3 << 20, Limits: weida.Limits{ConnectionReceiveWindow: 256 << 10, MaxConcurrentUniStreams: 256},
-		}, queue("/q", broker.Config{Bytes: queueBytes})))
+		}, oneQueue("/q", broker.Config{Bytes: queueBytes})))
 	})
 }
 

@@ -24,7 +24,7 @@ func withDeadLetters(attempts uint64) broker.Options {
 func TestAddressesAreRaced(t *testing.T) {
 	for works := range 4 {
 		synctest.Test(t, func(t *testing.T) {
-			w := newFixture(t, queue("/q", broker.Config{}))
+			w := newFixture(t, oneQueue("/q", broker.Config{}))
 			w.net.Set(simnet.Conditions{Delay: 300 * time.Millisecond})
 			p := w.runtime(weida.Options{Resolver: func(context.Context, string) (all []netip.Addr, _ error) {
 				for i := range 3 { // the simulated network has only 10.0.0.1

@@ -94,7 +94,7 @@ func TestOneWayProducerGetsReports(t *testing.T) {
 }
 
 func TestQueuePreservesMetadata(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{}))
+	w := newFixture(t, oneQueue("/q", broker.Config{}))
 	trace := weida.NewTrace()
 	trace.State = "a=b"
 	id := strings.Repeat("i", 32)
@@ -115,7 +115,7 @@ func TestQueuePreservesMetadata(t *testing.T) {
 
 // Only a report that covers the whole message settles it.
 func TestPartlyProcessedMessageIsRedelivered(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{}))
+	w := newFixture(t, oneQueue("/q", broker.Config{}))
 	w.confirmed(w.producer("/q"), "hello")
 	for _, want := range []string{"hello/1", "hello/2"} {
 		got, in := next(t, w.consumer(weida.Options{}, "/q", "", 1))
@@ -130,7 +130,7 @@ func TestPartlyProcessedMessageIsRedelivered(t *testing.T) {
 }
 
 func TestCreditAndSettlement(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{MaxUnsettled: 2}))
+	w := newFixture(t, oneQueue("/q", broker.Config{MaxUnsettled: 2}))
 	w.confirmed(w.producer("/q"), "a", "b", "c", "d")
 	s := w.consumer(weida.Options{}, "/q", "", 0)
 	w.until("/q", func(st broker.QueueStats) bool { return st.Consumers == 1 })
@@ -167,7 +167,7 @@ func TestUnprocessedDeliveriesAreRequeued(t *testing.T) {
 		"link closed":  func(w *fixture, s *weida.Subscriber, _ []*weida.IncomingTransfer) { must(w.t, s.Close()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newFixture(t, queue("/q", broker.Config{}))
+			w := newFixture(t, oneQueue("/q", broker.Config{}))
 			w.confirmed(w.producer("/q"), "a", "b", "c")
 			s := w.consumer(weida.Options{}, "/q", "", 3)
 			var all []*weida.IncomingTransfer
@@ -189,7 +189,7 @@ func TestUnprocessedDeliveriesAreRequeued(t *testing.T) {
 
 // A consumer that keeps resubscribing without reporting leaks no goroutines in the broker.
 func TestResubscribingLeaksNoGoroutines(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{}))
+	w := newFixture(t, oneQueue("/q", broker.Config{}))
 	w.confirmed(w.producer("/q"), "a")
 	s := w.consumer(weida.Options{}, "/q", "", 1)
 	const rounds = 100
@@ -211,7 +211,7 @@ func TestResubscribingLeaksNoGoroutines(t *testing.T) {
 
 func TestByteBound(t *testing.T) {
 	const capacity = 10_000
-	w := newFixture(t, queue("/q", broker.Config{Bytes: capacity + broker.MessageCharge}))
+	w := newFixture(t, oneQueue("/q", broker.Config{Bytes: capacity + broker.MessageCharge}))
 	p := w.producer("/q")
 	refused := func(name string, err error) {
 		t.Helper()
@@ -262,7 +262,7 @@ func push(t *testing.T, p *weida.Peer, body string) {
 // One-way messages get no reply, so they wait for space, in order. A message that can never fit is
 // refused.
 func TestOneWayMessagesWaitForSpace(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{Bytes: 3 * (broker.MessageCharge + 1)}))
+	w := newFixture(t, oneQueue("/q", broker.Config{Bytes: 3 * (broker.MessageCharge + 1)}))
 	p := w.producer("/q")
 	long, err := p.Open(t.Context(), weida.Meta{ContentLen: 1000})
 	must(t, err)
@@ -287,7 +287,7 @@ func TestOneWayMessagesWaitForSpace(t *testing.T) {
 
 // A blocked message is released when its link closes or the queue stops.
 func TestBlockedOneWayMessagesAreReleased(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{Bytes: broker.MessageCharge}))
+	w := newFixture(t, oneQueue("/q", broker.Config{Bytes: broker.MessageCharge}))
 	gone, stays := w.producer("/q"), w.producer("/q")
 	push(t, gone, "")
 	push(t, gone, "")
@@ -299,7 +299,7 @@ func TestBlockedOneWayMessagesAreReleased(t *testing.T) {
 // A stalled body blocks later messages only briefly, and is queued once it is complete.
 func TestSlowBodyLosesItsPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFixture(t, queue("/q", broker.Config{}))
+		w := newFixture(t, oneQueue("/q", broker.Config{}))
 		p := w.producer("/q")
 		slow, err := p.Open(t.Context(), weida.Meta{})
 		must(t, err)
@@ -322,7 +322,7 @@ func TestSlowBodyLosesItsPlace(t *testing.T) {
 
 // Partly read bodies count against the byte limit.
 func TestUnfinishedBodiesCount(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{Bytes: 40_000}))
+	w := newFixture(t, oneQueue("/q", broker.Config{Bytes: 40_000}))
 	p := w.producer("/q")
 	slow, reply, err := p.OpenBi(t.Context(), weida.Meta{})
 	must(t, err)
@@ -469,7 +469,7 @@ func TestGroupCommit(t *testing.T) {
 
 // A stalled consumer does not delay the others.
 func TestWriterPerConsumer(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{MaxUnsettled: 1}))
+	w := newFixture(t, oneQueue("/q", broker.Config{MaxUnsettled: 1}))
 	p := w.producer("/q")
 	slow := w.consumer(weida.Options{Limits: weida.Limits{
 		StreamReceiveWindow:     16 << 10,
@@ -580,7 +580,7 @@ func TestRefusedDeliveriesAreAttempts(t *testing.T) {
 }
 
 func TestBrokerRetires(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{}))
+	w := newFixture(t, oneQueue("/q", broker.Config{}))
 	p := w.producer("/q")
 	w.confirmed(p, "a", "b", "c")
 	s := w.consumer(weida.Options{}, "/q", "", 2)
@@ -604,7 +604,7 @@ func TestBrokerRetires(t *testing.T) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 	// Unsettled deliveries are put back at the deadline.
-	late := newFixture(t, queue("/q", broker.Config{}))
+	late := newFixture(t, oneQueue("/q", broker.Config{}))
 	late.confirmed(late.producer("/q"), "a")
 	next(t, late.consumer(weida.Options{}, "/q", "", 1))
 	if got, want := late.b.Retire(time.Nanosecond)["/q"], (broker.Retirement{Unsettled: 1}); got != want {
@@ -681,7 +681,7 @@ func TestShutdownConfirmsPendingMessages(t *testing.T) {
 }
 
 func TestMaxAdmitting(t *testing.T) {
-	o := queue("/q", broker.Config{})
+	o := oneQueue("/q", broker.Config{})
 	o.MaxAdmitting = 1
 	w := newFixture(t, o)
 	p := w.producer("/q")
@@ -702,7 +702,7 @@ func TestMaxAdmitting(t *testing.T) {
 }
 
 func TestPeekAndArrived(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{}))
+	w := newFixture(t, oneQueue("/q", broker.Config{}))
 	arrived := make(chan bool, 1)
 	go func() { arrived <- w.b.Arrived(t.Context(), "/q", 1) }()
 	w.confirmed(w.producer("/q"), "a", "b")
@@ -779,7 +779,7 @@ func TestBrokerOptions(t *testing.T) {
 			broker.Options{Queues: []broker.QueueOptions{q("/a", "/b", 3)}},
 			broker.ErrConfig,
 		},
-		"negative bound": {rt.Listener(), queue("/a", broker.Config{Bytes: -1}), broker.ErrConfig},
+		"negative bound": {rt.Listener(), oneQueue("/a", broker.Config{Bytes: -1}), broker.ErrConfig},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := broker.New(c.l, c.o); !errors.Is(err, c.want) {
@@ -846,7 +846,7 @@ func TestQueueAuthorization(t *testing.T) {
 
 // One sender cannot suppress another's messages by using the same id.
 func TestDeduplicationIsPerSender(t *testing.T) {
-	w := newFixture(t, queue("/q", broker.Config{}))
+	w := newFixture(t, oneQueue("/q", broker.Config{}))
 	id := weida.Meta{Extensions: []weida.Extension{{Key: broker.RecordIDExtension, Value: strings.Repeat("i", 32)}}}
 	for i, identity := range []string{"first", "second"} {
 		key, err := weida.GenerateIdentity()

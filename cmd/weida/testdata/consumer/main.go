@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/queue"
 )
 
 func main() {
@@ -18,57 +18,34 @@ func main() {
 }
 
 func consume(ctx context.Context, address string) error {
-	rt, err := weida.NewRuntime(weida.Options{})
+	consumer, err := queue.DialConsumer(ctx, queue.ConsumerOptions{}, address)
 	if err != nil {
 		return err
 	}
-	defer rt.Shutdown()
-	s := rt.Subscriber(weida.ClientTLS{})
-	defer s.Close()
-	go grant(ctx, s, s.Events())
-	if err := s.Subscribe(""); err != nil {
-		return err
-	}
-	if err := s.Connect(ctx, address); err != nil {
-		return err
-	}
-	for {
-		job, err := s.Recv(ctx)
+	defer consumer.Close()
+	for job, err := range consumer.Messages(ctx) {
 		if err != nil {
 			return err
 		}
-		body, err := job.Collect(100)
-		if err != nil {
-			continue // its link is lost, so it comes again
-		}
 		var name, verb string
 		var n uint64
-		if _, err := fmt.Sscan(string(body), &name, &verb, &n); err != nil {
+		if _, err := fmt.Sscan(string(job.Body), &name, &verb, &n); err != nil {
 			return err
 		}
 		fmt.Println(name)
 		switch {
 		case verb == "abandon":
 			return nil
-		case verb == "requeue" && job.Meta().DeliveryAttempt <= n:
-			job.Reporter().Finish()
+		case verb == "requeue" && job.Attempt <= n:
+			job.Requeue()
 			continue
 		case verb == "wait", verb == "block":
 			time.Sleep(time.Duration(n) * time.Millisecond)
 		}
-		job.Settle(len(body))
+		job.Ack()
 		if verb == "leave" {
 			return nil
 		}
 	}
-}
-
-// grant gives each new link its credit.
-func grant(ctx context.Context, s *weida.Subscriber, events *weida.Events) {
-	for {
-		if _, err := events.Next(ctx); err != nil {
-			return
-		}
-		_ = s.Grant("", 1<<30) // it fails while there is no link
-	}
+	return nil
 }

@@ -8,13 +8,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/queue"
 )
 
 const (
 	// consumeCredit is effectively unlimited. The queue limits the messages in flight.
-	consumeCredit = 1 << 40
+	consumeCredit = 1 << 30
 	redial        = 100 * time.Millisecond
 	reportTick    = 50 * time.Millisecond
 	maxBody       = 1 << 20
@@ -28,13 +27,7 @@ type consumer struct {
 	log *os.File
 
 	mu   sync.Mutex
-	done []done // logged but not yet reported; guarded by mu
-}
-
-// done is a processed message.
-type done struct {
-	report *weida.Reporter
-	bytes  uint64
+	done []*queue.Delivery // logged but not yet reported; guarded by mu
 }
 
 // Consume receives messages from a queue until ctx is done, and logs each with its record id and
@@ -45,31 +38,17 @@ func Consume(ctx context.Context, url, log string) error {
 	if err != nil {
 		return fmt.Errorf("chaos: %w", err)
 	}
-	rt, err := weida.NewRuntime(weida.Options{Reconnect: weida.ReconnectPolicy{Max: time.Second}})
-	if err != nil {
-		return errors.Join(err, file.Close())
-	}
-	s := rt.Subscriber(weida.ClientTLS{})
-	events := s.Events()
-	if err := s.Subscribe(""); err != nil {
-		return errors.Join(err, rt.Shutdown(), file.Close())
-	}
 	c := &consumer{log: file}
+	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { stayConnected(ctx, s, events, url) })
 	wg.Go(func() { c.report(ctx) })
-	for {
-		in, rerr := s.Recv(ctx)
-		if rerr != nil {
-			break // ctx is done
-		}
-		if err = c.handle(in); err != nil {
-			break
-		}
+	for err == nil && ctx.Err() == nil {
+		err = c.consume(ctx, url)
+		time.Sleep(redial)
 	}
-	err = errors.Join(err, rt.Shutdown(), file.Close())
+	cancel()
 	wg.Wait()
-	return err
+	return errors.Join(err, file.Close())
 }
 
 // report periodically reports the processed messages until ctx is done.
@@ -87,58 +66,45 @@ func (c *consumer) report(ctx context.Context) {
 		c.done = nil
 		c.mu.Unlock()
 		for _, d := range all {
-			d.report.Report(weida.LevelProcessed, d.bytes)
-			d.report.Finish()
+			d.Ack()
 		}
 	}
 }
 
-// stayConnected reconnects as needed and grants credit on every new link, until ctx is done.
-func stayConnected(ctx context.Context, s *weida.Subscriber, events *weida.Events, url string) {
-	connect := func() {
-		for s.Connect(ctx, url) != nil && ctx.Err() == nil {
-			time.Sleep(redial)
-		}
-	}
-	connect()
-	for {
-		e, err := events.Next(ctx)
-		if err != nil {
-			return
-		}
-		switch e.(type) {
-		case weida.Connected, weida.Missed:
-			_ = s.Grant("", consumeCredit) // fails if the link has closed; the next link gets a new grant
-		case weida.GaveUp:
-			connect()
-		}
-	}
-}
-
-// handle processes one message and ignores incomplete ones. It fails if the message has no number
-// or cannot be logged.
-func (c *consumer) handle(in *weida.IncomingTransfer) error {
-	report := in.Reporter()
-	body, err := in.Collect(maxBody)
+// consume handles messages until ctx is done. It returns nil if the broker is down or refuses it, which
+// the faults of a run cause.
+func (c *consumer) consume(ctx context.Context, url string) error {
+	from, err := queue.DialConsumer(ctx, queue.ConsumerOptions{Credit: consumeCredit, MaxMessageBytes: maxBody}, url)
 	if err != nil {
-		report.Finish()
-		return nil // the link has closed
+		return nil
 	}
-	n, err := numberOf(body)
+	defer from.Close()
+	for d, err := range from.Messages(ctx) {
+		if err != nil {
+			continue
+		}
+		if err := c.handle(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// handle processes one message. It fails if the message has no number or cannot be logged.
+func (c *consumer) handle(d *queue.Delivery) error {
+	n, err := numberOf(d.Body)
 	if err != nil {
 		return err
 	}
 	if isPoison(n) {
-		report.Finish()
+		d.Requeue()
 		return nil
 	}
-	id, _ := in.Meta().Extension(broker.RecordIDExtension)
-	if _, err := fmt.Fprintf(c.log, "%d %d %d "+idFormat+"\n", n, in.Meta().DeliveryAttempt, time.Now().UnixNano(),
-		id); err != nil {
+	if _, err := fmt.Fprintf(c.log, "%d %d %d "+idFormat+"\n", n, d.Attempt, time.Now().UnixNano(), d.ID); err != nil {
 		return err
 	}
 	c.mu.Lock()
-	c.done = append(c.done, done{report, uint64(len(body))})
+	c.done = append(c.done, d)
 	c.mu.Unlock()
 	return nil
 }

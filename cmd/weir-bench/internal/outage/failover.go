@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/queue"
 )
 
 const (
@@ -213,23 +214,12 @@ func (w *waits) startClients(ctx context.Context, rt *weida.Runtime, nodes []*no
 		return err
 	}
 	for _, n := range nodes {
-		s := rt.Subscriber(weida.ClientTLS{Identity: id})
-		events := s.Events()
-		if err := errors.Join(s.Subscribe(""), s.Connect(ctx, n.url)); err != nil {
+		options := queue.ConsumerOptions{Runtime: rt, TLS: weida.ClientTLS{Identity: id}, Credit: math.MaxInt32}
+		consumer, err := queue.DialConsumer(ctx, options, n.url)
+		if err != nil {
 			return err
 		}
-		go func() {
-			for {
-				event, err := events.Next(ctx)
-				if err != nil {
-					return
-				}
-				if _, up := event.(weida.Connected); up {
-					_ = s.Grant("", math.MaxInt64) // fails if the link has closed; the next link gets a new grant
-				}
-			}
-		}()
-		go w.consume(ctx, s)
+		go w.consume(ctx, consumer)
 	}
 	return nil
 }
@@ -264,20 +254,16 @@ func (w *waits) produce(ctx context.Context, send func(ctx context.Context, id r
 	}
 }
 
-func (w *waits) consume(ctx context.Context, s *weida.Subscriber) {
-	for {
-		in, err := s.Recv(ctx)
+func (w *waits) consume(ctx context.Context, consumer *queue.Consumer) {
+	defer consumer.Close()
+	for d, err := range consumer.Messages(ctx) {
 		if err != nil {
 			return
 		}
-		body, err := in.Collect(1 << 10)
-		if err == nil {
-			now := time.Now()
-			w.mu.Lock()
-			w.deliver, w.delivered = max(w.deliver, now.Sub(w.delivered)), now
-			w.mu.Unlock()
-			in.Reporter().Report(weida.LevelProcessed, uint64(len(body)))
-		}
-		in.Reporter().Finish()
+		now := time.Now()
+		w.mu.Lock()
+		w.deliver, w.delivered = max(w.deliver, now.Sub(w.delivered)), now
+		w.mu.Unlock()
+		d.Ack()
 	}
 }
