@@ -20,6 +20,9 @@
 //	BusMember  BusMember   a copy of each message to every member the sender dialled
 //	Acceptor   Peer        both kinds of transfer, with no pattern
 //
+// Package weida/queue has the clients of a broker's durable queues, and package weida/weidaraft a
+// transport for hashicorp/raft.
+//
 // A Listener is a namespace of paths, reachable through any number of bindings. Paths are opaque
 // and only compared for equality.
 //

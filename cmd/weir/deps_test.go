@@ -290,6 +290,15 @@ var edges = map[string][]string{
 	},
 	"weida/web/internal/mux": {"internal/event", "weida/transport", "weida/wire"},
 
+	"weida/queue": {"weida"},
+	"weida/weidaraft": {
+		"internal/event", "weida", "weida/transport", "weida/transport/quictransport", "github.com/hashicorp/raft",
+		"golang.org/x/sync/semaphore",
+	},
+	"weida/weidaraft/kvstore": {
+		"weida", "weida/weidaraft", "github.com/hashicorp/raft", "github.com/hashicorp/raft-boltdb/v2",
+	},
+
 	"weida/interop": {}, // tests only
 	"weida/broker": {
 		"internal/batchhash", "internal/uplink", "wab/record", "weida", "weida/transport", "weida/wire", "internal/event",
@@ -522,11 +531,11 @@ var edges = map[string][]string{
 	"cmd/weir-bench/internal/chaos": {
 		"cmd/weir-bench/internal/endpoint",
 		"internal/launch", "clients/go", "cmd/weir-bench/internal/proc", "wab", "weida", "weida/broker",
-		"weida/broker/wabstore",
+		"weida/broker/wabstore", "weida/queue",
 		"internal/ledger", "golang.org/x/sys/unix", "golang.org/x/time/rate",
 	},
 	"cmd/weir-bench/internal/outage": {
-		"internal/chart", "cmd/weir-bench/internal/forward",
+		"internal/chart", "cmd/weir-bench/internal/forward", "weida/queue",
 		"internal/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
 	},
 	"cmd/weir-bench/internal/uplinks": {
@@ -654,6 +663,20 @@ func TestTheWebBindingIsLeftOut(t *testing.T) {
 			if got := strings.Contains(string(out), part); got != want {
 				t.Errorf("%s links %s: %t", pkg, part, got)
 			}
+		}
+	}
+}
+
+// A worker does not link the broker, and neither binary links Raft.
+func TestTheBrokerAndRaftAreLeftOut(t *testing.T) {
+	unwanted := map[string]string{"weida/queue": "weida/broker", "cmd/weir": "hashicorp/raft", "cmd/weida": "hashicorp/raft"}
+	for pkg, part := range unwanted {
+		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-tags", "cluster", module+"/"+pkg).Output()
+		if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		if strings.Contains(string(out), part) {
+			t.Errorf("%s links %s", pkg, part)
 		}
 	}
 }

@@ -28,7 +28,7 @@ import (
 	"github.com/quic-go/quic-go/qlogwriter"
 )
 
-// ALPN is the only application protocol that links negotiate.
+// ALPN is the application protocol that links negotiate, unless Config.Protocol names another.
 const ALPN = "weida/0"
 
 // Defaults for Config and ListenConfig.
@@ -79,6 +79,8 @@ type Config struct {
 	NoReceipts bool
 	// Metered makes links report their memory; see transport.Metered.
 	Metered bool
+	// Protocol is the only ALPN token that links negotiate. Empty means ALPN.
+	Protocol string
 }
 
 // withDefaults returns c with zero fields set to their defaults.
@@ -91,6 +93,7 @@ func (c Config) withDefaults() Config {
 	c.SilenceTimeout = orDefault(c.SilenceTimeout, DefaultSilenceTimeout)
 	c.IdleTimeout = orDefault(c.IdleTimeout, DefaultIdleTimeout)
 	c.HandshakeTimeout = orDefault(c.HandshakeTimeout, DefaultHandshakeTimeout)
+	c.Protocol = orDefault(c.Protocol, ALPN)
 	return c
 }
 
@@ -131,11 +134,11 @@ func (c Config) quicConfig(dialling bool) *quic.Config {
 	return q
 }
 
-// linkTLS returns a copy of conf that requires TLS 1.3 and weida's ALPN token, and disables session
+// linkTLS returns a copy of conf that requires TLS 1.3 and c's ALPN token, and disables session
 // resumption.
-func linkTLS(conf *tls.Config) *tls.Config {
+func (c Config) linkTLS(conf *tls.Config) *tls.Config {
 	conf = conf.Clone()
-	conf.NextProtos = []string{ALPN}
+	conf.NextProtos = []string{c.Protocol}
 	conf.MinVersion = tls.VersionTLS13
 	conf.SessionTicketsDisabled = true
 	conf.ClientSessionCache = nil

@@ -45,7 +45,7 @@ func (d *Dialler) Dial(ctx context.Context, addr net.Addr, conf *tls.Config) (tr
 	if !d.endpoint.add() {
 		return nil, ErrDiallerClosed
 	}
-	conn, err := d.endpoint.tr.Dial(ctx, addr, linkTLS(conf), d.quic)
+	conn, err := d.endpoint.tr.Dial(ctx, addr, d.config.linkTLS(conf), d.quic)
 	if err != nil {
 		d.endpoint.remove()
 		if ctx.Err() != nil {

@@ -83,7 +83,7 @@ func Listen(conn net.PacketConn, conf *tls.Config, config ListenConfig) (*Listen
 	if config.Metered {
 		first.GetConfigForClient = l.limitStreams
 	}
-	listener, err := l.endpoint.tr.Listen(reportingRefusals(linkTLS(conf)), first)
+	listener, err := l.endpoint.tr.Listen(reportingRefusals(config.linkTLS(conf)), first)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("quictransport: listen: %w", err), l.endpoint.tr.Close(), conn.Close())
 	}
@@ -190,6 +190,13 @@ func (l *Listener) release(peer transport.Identity) {
 // Accept returns the next link that completed its handshake and is within the limits.
 func (l *Listener) Accept(ctx context.Context) (transport.Link, error) {
 	return transport.Next(ctx, l.accepted, l.closed, func() error { return transport.ErrListenerClosed })
+}
+
+// Dial is like Dialler.Dial, but uses the listener's socket. The link does not count against the listener's
+// limits, and Wait waits for it too.
+func (l *Listener) Dial(ctx context.Context, addr net.Addr, conf *tls.Config) (transport.Link, error) {
+	d := Dialler{endpoint: l.endpoint, config: l.config.Config, quic: l.config.quicConfig(true)}
+	return d.Dial(ctx, addr, conf)
 }
 
 // Addr returns the socket's local address.
