@@ -102,3 +102,24 @@ func TestASubscribersCreditSurvivesReconnects(t *testing.T) {
 		})
 	}
 }
+
+// Two goroutines race to close a link, so the test uses many links.
+func TestReleaseNeverCostsAnAttempt(t *testing.T) {
+	simulate(t, func(r *rig) {
+		const links = 8
+		r.fill("/once", "", links)
+		s := r.clients.Subscriber(weida.ClientTLS{})
+		r.must(s.Subscribe(""))
+		for range links {
+			r.must(s.Connect(r.Context(), r.bind(r.network.Listen()).URL("/once")))
+		}
+		r.must(s.Grant("", 1))
+		for range links {
+			_, err := s.Recv(r.Context())
+			r.must(err)
+		}
+		r.wantQueue("/once", links, links)
+		s.Release()
+		r.wantQueue("/once", links, 0)
+	})
+}

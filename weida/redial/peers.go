@@ -41,6 +41,8 @@ type Peers struct {
 	everConnected bool        // Connect has succeeded at least once
 	lost          *message.ConnectionLostError
 	closed        bool
+	closeCode     uint64 // the arguments of Close
+	closeText     string
 }
 
 // slot is an address and its current link. Peers.mu guards conn, silent, lost and givenUp.
@@ -165,11 +167,11 @@ func (s *Peers) maintain(sl *slot) {
 				select {
 				case <-c.Link.Done():
 				case <-sl.ctx.Done():
-					c.Close(transport.CodeNoError, "")
+					s.closeLink(c)
 				}
 			})
 		case <-sl.ctx.Done():
-			c.Close(transport.CodeNoError, "")
+			s.closeLink(c)
 			return
 		}
 		lost := message.Loss(c.Link.Err())
@@ -198,6 +200,15 @@ func (s *Peers) maintain(sl *slot) {
 		s.emitConnectedLocked(sl)
 		s.mu.Unlock()
 	}
+}
+
+// closeLink closes the link of a canceled slot. It races with Close, so it must give the same code: a queue
+// decides by the code whether a delivery has failed.
+func (s *Peers) closeLink(c *session.Conn) {
+	s.mu.Lock()
+	code, text := s.closeCode, s.closeText
+	s.mu.Unlock()
+	c.Close(code, text)
 }
 
 // giveUp marks a slot as no longer redialled. The slot stays in the set to record why it was lost.
@@ -455,6 +466,7 @@ func (s *Peers) OpenBi(ctx context.Context, meta *message.Outgoing, wantReceipt 
 func (s *Peers) Close(code uint64, text string) {
 	s.mu.Lock()
 	s.closed = true
+	s.closeCode, s.closeText = code, text
 	slots := slices.Clone(s.slots)
 	conns := make([]*session.Conn, 0, len(slots))
 	for _, sl := range slots {
