@@ -30,6 +30,9 @@ type remote struct {
 	server *sinktest.Process
 	// The arguments after --from or --to, for a password login and for a client certificate.
 	login, certificate []string
+
+	kafka   *kafkatest.Server    // only for Kafka
+	control func(args ...string) // runs rabbitmqctl; only for RabbitMQ
 }
 
 // credentials holds the certificates and password shared by all servers.
@@ -87,7 +90,10 @@ func startMosquitto(t *testing.T, creds *credentials) remote {
 		StopSignal: syscall.SIGTERM, // it persists messages only on a clean stop
 	}
 	s.Start(t)
-	return remote{s, creds.login("mqtt", address, "weida/test"), creds.certificate("mqtt", mutual, "weida/test")}
+	return remote{
+		server: s, login: creds.login("mqtt", address, "weida/test"),
+		certificate: creds.certificate("mqtt", mutual, "weida/test"),
+	}
 }
 
 func startRabbitMQ(t *testing.T, creds *credentials) remote {
@@ -142,7 +148,17 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return remote{s, creds.login("amqp", address, "test"), creds.certificate("amqp", address, "test")}
+	control := func(args ...string) {
+		cmd := exec.Command("/usr/lib/rabbitmq/bin/rabbitmqctl", args...)
+		cmd.Env = environment
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Errorf("rabbitmqctl %v: %v: %s", args, err, out)
+		}
+	}
+	return remote{
+		server: s, control: control, login: creds.login("amqp", address, "test"),
+		certificate: creds.certificate("amqp", address, "test"),
+	}
 }
 
 // asAMQP1 returns another queue of a RabbitMQ server, over AMQP 1.0. The result has no server of its own.
@@ -151,7 +167,7 @@ func asAMQP1(rabbit remote) remote {
 		address := strings.Replace(strings.TrimSuffix(args[0], "/test"), "amqp", "amqp1", 1) + "//amq/queue/test1"
 		return append([]string{address}, args[1:]...)
 	}
-	return remote{nil, convert(rabbit.login), convert(rabbit.certificate)}
+	return remote{login: convert(rabbit.login), certificate: convert(rabbit.certificate)}
 }
 
 func startNATS(t *testing.T, creds *credentials) remote {
@@ -176,7 +192,7 @@ func startNATS(t *testing.T, creds *credentials) remote {
 		t.Fatal(err)
 	}
 	both := append(creds.login("nats", s.Address, "test"), creds.certificate("", "", "")[3:]...)
-	return remote{&s.Process, both, both} // it requires both a password and a certificate
+	return remote{server: &s.Process, login: both, certificate: both} // it requires both a password and a certificate
 }
 
 func startKafka(t *testing.T, creds *credentials) remote {
@@ -185,8 +201,9 @@ func startKafka(t *testing.T, creds *credentials) remote {
 	s.AddTopic("test-a", 3, "max.message.bytes", fmt.Sprint(serverLimit))
 	s.AddTopic("test-b", 3)
 	return remote{
-		&s.Process, append(creds.login("kafka", s.SecureLogin, "test"), "--sasl", "scram-sha-512"),
-		creds.certificate("kafka", s.Mutual, "test"),
+		server: &s.Process, kafka: s,
+		login:       append(creds.login("kafka", s.SecureLogin, "test"), "--sasl", "scram-sha-512"),
+		certificate: creds.certificate("kafka", s.Mutual, "test"),
 	}
 }
 

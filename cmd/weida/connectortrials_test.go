@@ -100,13 +100,18 @@ func numberedLines(prefix string, n int) (lines []string) {
 	return lines
 }
 
+// settings returns the flags of the password login as keys of a [[connector]] table.
+func (o remote) settings() (text string) {
+	for flag := range slices.Chunk(o.login[1:], 2) {
+		text += fmt.Sprintf("%s = %q\n", strings.ReplaceAll(flag[0][2:], "-", "_"), flag[1])
+	}
+	return text
+}
+
 // runTrials takes a protocol's two connectors through an ordinary bad day. The server has the topics or queues
 // of o with "-a" and "-b" appended, and one with "-full" that takes nothing.
 func runTrials(t *testing.T, protocol string, o remote) {
-	address, login := o.login[0], ""
-	for flag := range slices.Chunk(o.login[1:], 2) {
-		login += fmt.Sprintf("%s = %q\n", strings.ReplaceAll(flag[0][2:], "-", "_"), flag[1])
-	}
+	address, login := o.login[0], o.settings()
 	out, in := newBridge(t, "to", login), newBridge(t, "from", login)
 
 	t.Log("a backlog meets a full queue, a kill and a restart")

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/weir-agent/weir/internal/connectors/foreign"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/connector"
 )
@@ -48,6 +49,8 @@ type Connector struct {
 	Forwarded, Dropped atomic.Uint64
 
 	warned atomic.Int64 // when the last warning was logged, in Unix nanoseconds
+
+	progress progress
 
 	mu      sync.Mutex
 	started bool
@@ -172,7 +175,10 @@ func (c *Connector) runRemote(ctx context.Context, p *plan, store handler) error
 	if err != nil {
 		return err
 	}
-	defer remote.Close()
+	closeRemote := sync.OnceFunc(remote.Close)
+	defer closeRemote()
+	// A write to a server that has stopped reading ignores ctx.
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(foreign.CloseTimeout, closeRemote) })()
 	ready, window := func() { c.setState(nil) }, cmp.Or(c.Spec.MaxInFlight, serverInFlight)
 	if store == nil {
 		return c.drain(ctx, drainOptions{window: window, ready: ready}, remote.Send)

@@ -119,7 +119,7 @@ func (c *Connector) drain(ctx context.Context, o drainOptions, send handler) err
 			}
 		}
 	})
-	f := &forwarder{Connector: c, send: send}
+	f := &forwarder{Connector: c, send: c.watched(send)}
 	forward := func(in *weida.IncomingTransfer) error {
 		if err := f.forward(ctx, in); err != nil {
 			return err

@@ -3,10 +3,10 @@ package connector
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"net"
 	"net/url"
+	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sync/errgroup"
@@ -16,6 +16,7 @@ import (
 
 type amqpRemote struct {
 	queue   string
+	socket  foreign.Socket
 	conn    *amqp.Connection
 	channel *amqp.Channel
 	queries chan returnQuery
@@ -29,22 +30,21 @@ type returnQuery struct {
 	returned chan bool
 }
 
-func openAMQP(a *Address) (_ Remote, err error) {
-	u := url.URL{Scheme: "amqp", Host: a.host, Path: "/"}
-	if a.tls != nil {
+func openAMQP(a *foreign.Address, socket foreign.Socket) (_ Remote, err error) {
+	u := url.URL{Scheme: "amqp", Host: socket.Host, Path: "/"}
+	if a.TLS != nil {
 		u.Scheme = "amqps"
 	}
 	var login []amqp.Authentication // nil means user and password
-	if a.user != "" {
-		u.User = url.UserPassword(a.user, a.password)
-	} else if a.tls != nil && a.tls.Certificates != nil {
+	if a.User != "" {
+		u.User = url.UserPassword(a.User, a.Password)
+	} else if a.TLS != nil && a.TLS.Certificates != nil {
 		login = []amqp.Authentication{&amqp.ExternalAuth{}}
 	}
-	r := &amqpRemote{queue: a.name, queries: make(chan returnQuery), closed: make(chan struct{})}
+	r := &amqpRemote{queue: a.Name, socket: socket, queries: make(chan returnQuery), closed: make(chan struct{})}
 	r.conn, err = amqp.DialConfig(u.String(), amqp.Config{
-		SASL: login, TLSClientConfig: a.tls, Dial: func(network, addr string) (net.Conn, error) {
-			return amqp.DefaultDial(connectTimeout)(network, addr)
-		},
+		SASL: login, TLSClientConfig: a.TLSFor(socket.Host), Vhost: a.VirtualHost,
+		Dial: func(_, _ string) (net.Conn, error) { return socket.Conn, nil },
 	})
 	if err != nil {
 		return nil, err
@@ -55,7 +55,11 @@ func openAMQP(a *Address) (_ Remote, err error) {
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(err, r.conn.Close())
+		r.Close()
+		if a.VirtualHost == "" && strings.Contains(a.Name, "/") {
+			return nil, fmt.Errorf("%w (to select a virtual host, write /QUEUE?vhost=NAME)", err)
+		}
+		return nil, err
 	}
 	go r.watch(r.channel.NotifyReturn(make(chan amqp.Return)), r.channel.NotifyClose(make(chan *amqp.Error, 1)))
 	return r, nil
@@ -65,7 +69,7 @@ func openAMQP(a *Address) (_ Remote, err error) {
 // made after the confirm gets a final result.
 func (r *amqpRemote) watch(returns <-chan amqp.Return, reasons <-chan *amqp.Error) {
 	defer close(r.closed)
-	returnedIDs := map[string]bool{}
+	returnedIDs := map[string]int{} // messages of different producers may share an id
 	for {
 		select {
 		case m, open := <-returns:
@@ -76,10 +80,13 @@ func (r *amqpRemote) watch(returns <-chan amqp.Return, reasons <-chan *amqp.Erro
 				}
 				return
 			}
-			returnedIDs[m.MessageId] = true
+			returnedIDs[m.MessageId]++
 		case q := <-r.queries:
-			q.returned <- returnedIDs[q.id]
-			delete(returnedIDs, q.id)
+			q.returned <- returnedIDs[q.id] > 0
+			returnedIDs[q.id]--
+			if returnedIDs[q.id] <= 0 {
+				delete(returnedIDs, q.id)
+			}
 		}
 	}
 }
@@ -143,7 +150,8 @@ func (r *amqpRemote) Receive(
 					topic, _ := d.Headers[topicHeader].(string)
 					m.setTopic(topic)
 					if d.MessageId != "" {
-						m.setID(d.MessageId, r.queue, d.MessageId)
+						check, _ := d.Headers[checkHeader].(string)
+						m.setID(d.MessageId, check, r.queue, d.MessageId)
 					}
 					if err := handle(ctx, m); err != nil {
 						return err
@@ -158,4 +166,4 @@ func (r *amqpRemote) Receive(
 	return work.Wait()
 }
 
-func (r *amqpRemote) Close() { _ = r.conn.Close() } // unconfirmed messages are redelivered
+func (r *amqpRemote) Close() { r.socket.Shutdown(func() { _ = r.conn.Close() }) } // unconfirmed messages are redelivered

@@ -2,10 +2,8 @@ package connector
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/hex"
 	"fmt"
-	"time"
 
 	"github.com/weir-agent/weir/internal/connectors/foreign"
 )
@@ -13,10 +11,9 @@ import (
 const (
 	// inFlight limits the number of unconfirmed messages.
 	inFlight = 256
-	// connectTimeout limits connection setup.
-	connectTimeout = 10 * time.Second
 
 	idHeader    = foreign.IDHeader
+	checkHeader = foreign.CheckHeader
 	topicHeader = foreign.TopicHeader
 )
 
@@ -36,6 +33,7 @@ type Remote interface {
 	// It calls handle concurrently for each message and acks those for which handle returns nil. It
 	// returns the first error, which may be ctx's.
 	Receive(ctx context.Context, subscribed func(), handle func(context.Context, *Message) error) error
+	// Close interrupts the other methods, and returns promptly even if the server does not respond.
 	Close()
 }
 
@@ -53,54 +51,51 @@ type Login struct {
 
 // Address is a topic, queue or subject on a server, with the credentials for it.
 type Address struct {
-	protocol             string
-	host                 string
-	name                 string // topic, queue or subject
-	user, password, sasl string
-	tls                  *tls.Config // nil means no TLS
-	display              string
+	parsed *foreign.Address
+	sasl   string
 }
 
 // String returns the address as it was given.
-func (a *Address) String() string { return a.display }
-
-var defaultPorts = map[string]string{"mqtt": "1883", "amqp": "5672", "nats": "4222", "kafka": "9092"}
+func (a *Address) String() string {
+	if a.parsed == nil {
+		return ""
+	}
+	return a.parsed.Display
+}
 
 // ParseAddress parses an address (see the package comment) and validates login against it.
 func ParseAddress(text string, login *Login) (*Address, error) {
-	a, err := foreign.Parse(text, (*foreign.Login)(login), func(protocol string, _ bool) (string, error) {
-		if port, known := defaultPorts[protocol]; known {
-			return port, nil
-		}
-		return "", fmt.Errorf("%q is not mqtt, amqp, nats or kafka", protocol)
-	})
+	a, err := foreign.Parse(text, (*foreign.Login)(login))
 	if err != nil {
 		return nil, err
+	}
+	if a.Protocol == "amqp1" {
+		return nil, fmt.Errorf("%q is not mqtt, amqp, nats or kafka", a.Protocol)
 	}
 	if _, known := mechanisms[login.SASL]; !known {
 		return nil, fmt.Errorf("%q is not plain, scram-sha-256 or scram-sha-512", login.SASL)
 	}
-	return &Address{
-		protocol: a.Protocol, host: a.Host, name: a.Name, user: a.User, password: a.Password, sasl: login.SASL,
-		tls: a.TLS, display: a.Display,
-	}, nil
+	return &Address{parsed: a, sasl: login.SASL}, nil
 }
 
 // Open connects to the server at a. name is the connector's name, under which the server tracks
 // undelivered messages.
 func Open(ctx context.Context, a *Address, name string) (Remote, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
 	name = "weida-" + name
-	switch a.protocol {
-	case "mqtt":
-		return openMQTT(ctx, a, name)
-	case "amqp":
-		return openAMQP(a)
-	case "nats":
-		return openNATS(a, name)
+	if a.parsed.Protocol == "kafka" { // its client fails over by itself
+		return openKafka(ctx, a.parsed, a.sasl, name)
 	}
-	return openKafka(ctx, a, name)
+	return foreign.Failover(ctx, a.parsed.Hosts, func(ctx context.Context, host string) (Remote, error) {
+		return foreign.Dial(ctx, host, func(socket foreign.Socket) (Remote, error) {
+			switch a.parsed.Protocol {
+			case "mqtt":
+				return openMQTT(ctx, a.parsed, socket, name)
+			case "amqp":
+				return openAMQP(a.parsed, socket)
+			}
+			return openNATS(a.parsed, socket, name)
+		})
+	})
 }
 
 func (m *Message) id() string {
@@ -114,16 +109,16 @@ func (m *Message) id() string {
 func (m *Message) headers(add func(key, value string)) {
 	if id := m.id(); id != "" {
 		add(idHeader, id)
+		add(checkHeader, foreign.Check(m.ID, m.Body))
 	}
 	if m.Topic != "" {
 		add(topicHeader, m.Topic)
 	}
 }
 
-// setID uses carried if it is a valid id. Otherwise it derives the id from origin and the body, or
-// leaves it zero if there is no origin.
-func (m *Message) setID(carried string, origin ...string) {
-	m.ID = foreign.ID(carried, m.Body, origin...)
+// setID sets the id as foreign.ID describes.
+func (m *Message) setID(carried, check string, origin ...string) {
+	m.ID = foreign.ID(carried, check, m.Body, origin...)
 }
 
 // setTopic sets the topic to the first valid, non-empty candidate.

@@ -9,7 +9,7 @@
 //
 // An address may have user@ before the host and +tls after the scheme. The password and
 // certificates go in a Login. Without a user, AMQP authenticates with the client certificate
-// (EXTERNAL).
+// (EXTERNAL). Several hosts are separated by commas, and ?vhost=NAME selects an AMQP virtual host.
 //
 // # Duplicates
 //
@@ -17,6 +17,7 @@
 // topic in "weida-topic". The id is also sent as AMQP's message-id, and as Nats-Msg-Id so that a
 // NATS stream drops duplicates.
 //
-// An incoming message keeps such an id. Otherwise its id is a digest of its body and its Kafka
-// offset, NATS stream position or AMQP message-id. A message with none of these has no id.
+// An incoming message keeps such an id if the header "weida-record-check" shows that the body is
+// unchanged. Otherwise its id is a digest of its body and the carried id, or else its Kafka offset,
+// NATS stream position or AMQP message-id. A message with none of these has no id.
 package connector

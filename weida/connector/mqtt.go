@@ -56,6 +56,7 @@ type mqttRemote struct {
 	topic    string
 	earlier  string // a filter to unsubscribe from
 	maxBytes int    // of a packet to the server, or 0
+	socket   foreign.Socket
 	conn     *readAhead
 	client   *paho.Client
 	received chan *paho.Publish
@@ -64,16 +65,13 @@ type mqttRemote struct {
 	err      error // set before done is closed
 }
 
-func openMQTT(ctx context.Context, a *Address, name string) (Remote, error) {
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", a.host)
-	if err != nil {
-		return nil, err
+func openMQTT(ctx context.Context, a *foreign.Address, socket foreign.Socket, name string) (Remote, error) {
+	conn := socket.Conn
+	if a.TLS != nil {
+		conn = tls.Client(conn, a.TLSFor(socket.Host))
 	}
-	if a.tls != nil {
-		conn = tls.Client(conn, a.tls)
-	}
-	r := &mqttRemote{topic: a.name, received: make(chan *paho.Publish, inFlight), done: make(chan struct{})}
+	r := &mqttRemote{topic: a.Name, received: make(chan *paho.Publish, inFlight), done: make(chan struct{})}
+	r.socket = socket
 	r.conn = &readAhead{Conn: conn, done: r.done, handled: make(chan struct{}, 1)}
 	r.client = paho.NewClient(paho.ClientConfig{
 		ClientID: name, Conn: packets.NewThreadSafeConn(r.conn),
@@ -93,16 +91,15 @@ func openMQTT(ctx context.Context, a *Address, name string) (Remote, error) {
 	})
 	session, window := uint32(sessionSeconds), uint16(receiveMaximum)
 	reply, err := r.client.Connect(ctx, &paho.Connect{
-		ClientID: name, KeepAlive: keepAlive, Username: a.user, UsernameFlag: a.user != "",
-		Password:     []byte(a.password),
-		PasswordFlag: a.password != "",
+		ClientID: name, KeepAlive: keepAlive, Username: a.User, UsernameFlag: a.User != "",
+		Password:     []byte(a.Password),
+		PasswordFlag: a.Password != "",
 		Properties:   &paho.ConnectProperties{SessionExpiryInterval: &session, ReceiveMaximum: &window},
 	})
 	if reply != nil && reply.ReasonCode != 0 {
 		err = refusal("the server refused the connection", reply.ReasonCode)
 	}
 	if err != nil {
-		_ = conn.Close() // the client may have closed it already
 		return nil, err
 	}
 	if p := reply.Properties; p != nil && p.MaximumPacketSize != nil {
@@ -220,12 +217,11 @@ func (r *mqttRemote) work(ctx context.Context, handle func(context.Context, *Mes
 
 func fromPublish(in *paho.Publish) *Message {
 	m := &Message{Body: in.Payload}
-	carried := ""
 	if p := in.Properties; p != nil {
-		m.ContentType, carried = p.ContentType, p.User.Get(idHeader)
+		m.ContentType = p.ContentType
+		m.setID(p.User.Get(idHeader), p.User.Get(checkHeader))
 		m.setTopic(p.User.Get(topicHeader), in.Topic)
 	}
-	m.setID(carried)
 	return m
 }
 
@@ -236,5 +232,5 @@ func (r *mqttRemote) Close() {
 	case <-r.done:
 	}
 	r.fail(net.ErrClosed)
-	_ = r.client.Disconnect(&paho.Disconnect{}) // unconfirmed messages are redelivered
+	r.socket.Shutdown(func() { _ = r.client.Disconnect(&paho.Disconnect{}) }) // unconfirmed messages are redelivered
 }

@@ -1,10 +1,13 @@
 package connector
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -24,19 +27,30 @@ const (
 
 type natsRemote struct {
 	name, subject string
+	socket        foreign.Socket
 	conn          *nats.Conn
 	js            jetstream.JetStream
+	// writeOnly is set once a read has timed out, which is how a server denies it. Each try would take as long.
+	writeOnly atomic.Bool
 }
 
-func openNATS(a *Address, name string) (Remote, error) {
-	options := []nats.Option{nats.Name(name), nats.Timeout(connectTimeout), nats.NoReconnect()}
-	if a.tls != nil {
-		options = append(options, nats.Secure(a.tls))
+// dialed gives the NATS client a connection that is already open.
+type dialed struct{ conn net.Conn }
+
+func (d dialed) Dial(_, _ string) (net.Conn, error) { return d.conn, nil }
+
+func openNATS(a *foreign.Address, socket foreign.Socket, name string) (Remote, error) {
+	options := []nats.Option{
+		nats.Name(name), nats.Timeout(foreign.ConnectTimeout), nats.NoReconnect(), nats.SkipHostLookup(),
+		nats.SetCustomDialer(dialed{socket.Conn}), nats.IgnoreDiscoveredServers(),
 	}
-	if a.user != "" {
-		options = append(options, nats.UserInfo(a.user, a.password))
+	if a.TLS != nil {
+		options = append(options, nats.Secure(a.TLSFor(socket.Host)))
 	}
-	conn, err := nats.Connect("nats://"+a.host, options...)
+	if a.User != "" {
+		options = append(options, nats.UserInfo(a.User, a.Password))
+	}
+	conn, err := nats.Connect("nats://"+socket.Host, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -45,10 +59,40 @@ func openNATS(a *Address, name string) (Remote, error) {
 		conn.Close()
 		return nil, err
 	}
-	return &natsRemote{name: name, subject: a.name, conn: conn, js: js}, nil
+	return &natsRemote{name: name, subject: a.Name, socket: socket, conn: conn, js: js}, nil
 }
 
+// Send sends m again under another id if the stream mistakes it for a duplicate. A queue keeps the ids of its
+// producers apart, but a stream does not.
 func (r *natsRemote) Send(ctx context.Context, m *Message) error {
+	ack, err := r.publish(ctx, m)
+	if err != nil || !ack.Duplicate || !r.differs(ctx, ack, m) {
+		return err
+	}
+	renamed := *m
+	renamed.ID = foreign.BodyID(m.ID, m.Body)
+	_, err = r.publish(ctx, &renamed)
+	return err
+}
+
+// differs reports whether the stream has another body than m's at the acknowledged position. If that message is
+// consumed or may not be read, the stream's verdict stands: nearly all duplicates are this connector's resends.
+func (r *natsRemote) differs(ctx context.Context, ack *jetstream.PubAck, m *Message) bool {
+	if r.writeOnly.Load() {
+		return false
+	}
+	var stored *jetstream.RawStreamMsg
+	stream, err := r.js.Stream(ctx, ack.Stream)
+	if err == nil {
+		stored, err = stream.GetMsg(ctx, ack.Sequence)
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		r.writeOnly.Store(true)
+	}
+	return err == nil && !bytes.Equal(stored.Data, m.Body)
+}
+
+func (r *natsRemote) publish(ctx context.Context, m *Message) (*jetstream.PubAck, error) {
 	out := nats.NewMsg(r.subject)
 	out.Data = m.Body
 	m.headers(out.Header.Set)
@@ -58,21 +102,21 @@ func (r *natsRemote) Send(ctx context.Context, m *Message) error {
 	if m.ContentType != "" {
 		out.Header.Set("Content-Type", m.ContentType)
 	}
-	_, err := r.js.PublishMsg(ctx, out)
+	ack, err := r.js.PublishMsg(ctx, out)
 	answer, answered := errors.AsType[*jetstream.APIError](err)
 	switch {
 	case errors.Is(err, nats.ErrMaxPayload), answered && answer.ErrorCode == exceedsMaximum:
-		return fmt.Errorf("%w for %s: %w", foreign.ErrRefused, r.subject, err)
+		return nil, fmt.Errorf("%w for %s: %w", foreign.ErrRefused, r.subject, err)
 	case answered, errors.Is(err, jetstream.ErrNoStreamResponse):
-		return fmt.Errorf("%w for %s: %w", foreign.ErrBusy, r.subject, err)
+		return nil, fmt.Errorf("%w for %s: %w", foreign.ErrBusy, r.subject, err)
 	}
-	return err
+	return ack, err
 }
 
 func (r *natsRemote) Receive(
 	ctx context.Context, subscribed func(), handle func(context.Context, *Message) error,
 ) error {
-	setup, cancel := context.WithTimeout(ctx, connectTimeout)
+	setup, cancel := context.WithTimeout(ctx, foreign.ConnectTimeout)
 	defer cancel()
 	stream, err := r.js.StreamNameBySubject(setup, r.subject)
 	if err != nil {
@@ -114,7 +158,8 @@ func (r *natsRemote) handleMsg(
 	}
 	m := &Message{ContentType: in.Headers().Get("Content-Type"), Body: in.Data()}
 	m.setTopic(in.Headers().Get(topicHeader), in.Subject())
-	m.setID(in.Headers().Get(idHeader), at.Stream, strconv.FormatUint(at.Sequence.Stream, 10), at.Timestamp.String())
+	m.setID(in.Headers().Get(idHeader), in.Headers().Get(checkHeader),
+		at.Stream, strconv.FormatUint(at.Sequence.Stream, 10), at.Timestamp.String())
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go keepInProgress(ctx, in)
@@ -136,4 +181,4 @@ func keepInProgress(ctx context.Context, in jetstream.Msg) {
 	}
 }
 
-func (r *natsRemote) Close() { r.conn.Close() }
+func (r *natsRemote) Close() { r.socket.Shutdown(r.conn.Close) }

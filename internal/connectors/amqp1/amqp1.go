@@ -5,12 +5,12 @@ package amqp1
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
 	"strings"
-	"time"
 
 	"github.com/Azure/go-amqp"
 	"golang.org/x/sync/errgroup"
@@ -21,7 +21,6 @@ import (
 )
 
 const (
-	connectTimeout = 10 * time.Second
 	// overheadBytes is what an incoming message may have beyond its body.
 	overheadBytes = 64 << 10
 	// manualCredit makes a receiver start without credit, and get only what IssueCredit gives.
@@ -33,12 +32,7 @@ const (
 
 // Parse parses amqp1[+tls]://[USER@]HOST[:PORT]/ADDRESS.
 func Parse(text string, login *connector.Login) (*foreign.Address, error) {
-	return foreign.Parse(text, (*foreign.Login)(login), func(_ string, encrypted bool) (string, error) {
-		if encrypted {
-			return "5671", nil
-		}
-		return "5672", nil
-	})
+	return foreign.Parse(text, (*foreign.Login)(login))
 }
 
 // Options describe a link.
@@ -54,21 +48,25 @@ type Options struct {
 type remote struct {
 	Options
 	address string
-	conn    *amqp.Conn
+	conn    *connection
 	sender  *amqp.Sender
 	source  *amqp.Receiver
 }
 
 // Open connects to the server and attaches a link.
 func Open(ctx context.Context, a *foreign.Address, o Options) (connector.Remote, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
+	return foreign.Failover(ctx, a.Hosts, func(ctx context.Context, host string) (connector.Remote, error) {
+		return open(ctx, a, host, o)
+	})
+}
+
+func open(ctx context.Context, a *foreign.Address, host string, o Options) (connector.Remote, error) {
 	if o.Sends {
-		if err := checkQueue(ctx, a, o.Name); err != nil {
+		if err := checkQueue(ctx, a, host, o.Name); err != nil {
 			return nil, err
 		}
 	}
-	conn, err := dial(ctx, a, o.Name)
+	conn, err := dial(ctx, a, host, o.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -80,23 +78,35 @@ func Open(ctx context.Context, a *foreign.Address, o Options) (connector.Remote,
 	return r, nil
 }
 
-func dial(ctx context.Context, a *foreign.Address, name string) (*amqp.Conn, error) {
-	host, _, _ := net.SplitHostPort(a.Host) // Dial reports an invalid one
-	scheme := "amqp://"
-	options := &amqp.ConnOptions{
-		ContainerID: name, HostName: host, TLSConfig: a.TLS, SASLType: amqp.SASLTypeAnonymous(),
-	}
-	if a.TLS != nil {
-		scheme = "amqps://"
+// connection is a connection whose Close does not hang.
+type connection struct {
+	*amqp.Conn
+	socket foreign.Socket
+}
+
+func (c *connection) Close() { c.socket.Shutdown(func() { _ = c.Conn.Close() }) }
+
+func dial(ctx context.Context, a *foreign.Address, host, name string) (*connection, error) {
+	options := &amqp.ConnOptions{ContainerID: name, SASLType: amqp.SASLTypeAnonymous()}
+	options.HostName, _, _ = net.SplitHostPort(host) // Dial reports an invalid one
+	if a.VirtualHost != "" {
+		options.HostName = "vhost:" + a.VirtualHost // RabbitMQ's convention
 	}
 	if a.User != "" {
 		options.SASLType = amqp.SASLTypePlain(a.User, a.Password)
 	} else if a.TLS != nil && a.TLS.Certificates != nil {
 		options.SASLType = amqp.SASLTypeExternal("")
 	}
-	conn, err := amqp.Dial(ctx, scheme+a.Host, options)
+	conn, err := foreign.Dial(ctx, host, func(socket foreign.Socket) (*connection, error) {
+		stream := socket.Conn
+		if a.TLS != nil {
+			stream = tls.Client(stream, a.TLSFor(host))
+		}
+		conn, err := amqp.NewConn(ctx, stream, options)
+		return &connection{conn, socket}, err
+	})
 	if err != nil {
-		return nil, fmt.Errorf("connect and log in to %s: %w", a.Host, err)
+		return nil, fmt.Errorf("connect and log in to %s: %w", host, err)
 	}
 	return conn, nil
 }
@@ -128,11 +138,11 @@ func (r *remote) attach(ctx context.Context) error {
 // checkQueue fails if the address names a queue of RabbitMQ 3 that does not exist. That server would accept
 // the messages and discard them. It does refuse a receiver, which takes no message without credit. The
 // receiver has its own connection, because the server does not answer a detach.
-func checkQueue(ctx context.Context, a *foreign.Address, name string) error {
+func checkQueue(ctx context.Context, a *foreign.Address, host, name string) error {
 	if !strings.HasPrefix(a.Name, "/amq/queue/") {
 		return nil
 	}
-	conn, err := dial(ctx, a, name)
+	conn, err := dial(ctx, a, host, name)
 	if err != nil {
 		return err
 	}
@@ -208,18 +218,22 @@ func (r *remote) Receive(
 	return work.Wait()
 }
 
-func (r *remote) Close() { _ = r.conn.Close() } // unsettled messages are redelivered
+func (r *remote) Close() { r.conn.Close() } // unsettled messages are redelivered
 
 func toAMQP(m *connector.Message) *amqp.Message {
 	out := amqp.NewMessage(m.Body)
 	out.Header = &amqp.MessageHeader{Durable: true, Priority: 4} // 4 is AMQP's default
 	out.Properties = new(amqp.MessageProperties)
+	if m.ID != [32]byte{} || m.Topic != "" {
+		out.ApplicationProperties = map[string]any{}
+	}
 	if m.ID != [32]byte{} {
+		out.ApplicationProperties[foreign.CheckHeader] = foreign.Check(m.ID, m.Body)
 		out.Properties.MessageID = hex.EncodeToString(m.ID[:])
 	}
 	if m.Topic != "" {
 		out.Properties.Subject = &m.Topic
-		out.ApplicationProperties = map[string]any{foreign.TopicHeader: m.Topic}
+		out.ApplicationProperties[foreign.TopicHeader] = m.Topic
 	}
 	if m.ContentType != "" {
 		out.Properties.ContentType = &m.ContentType
@@ -257,7 +271,8 @@ func fromAMQP(in *amqp.Message, address string) (*connector.Message, error) {
 		m.Body, m.ContentType = encoded, EncodedType
 	}
 	if id := fmt.Sprint(p.MessageID); p.MessageID != nil && id != "" {
-		m.ID = foreign.ID(id, m.Body, address, id)
+		check, _ := in.ApplicationProperties[foreign.CheckHeader].(string)
+		m.ID = foreign.ID(id, check, m.Body, address, id)
 	}
 	return m, nil
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -109,15 +110,29 @@ func (f fileNotes) Save(_ context.Context, text string) error {
 	return os.Rename(next, string(f))
 }
 
-// startConnectors runs the connectors until stop is called, which waits for them and may be called again.
-func (d *daemon) startConnectors() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
+// closeReserve is the part of the shutdown timeout that is kept for closing connections and stores.
+const closeReserve = 2 * time.Second
+
+// startConnectors runs the connectors until stop is called, which waits for them and may be called again. Once
+// shutdown is canceled, a connector that is ready has most of the shutdown timeout to finish its messages. Any
+// other stops at once.
+func (d *daemon) startConnectors(shutdown context.Context) (stop func()) {
+	all, cancelAll := context.WithCancel(context.Background())
+	timeout := d.config.Broker.ShutdownTimeout
 	var running sync.WaitGroup
 	for _, c := range d.admin.connectors {
+		ctx, cancel := context.WithCancel(all)
+		context.AfterFunc(shutdown, func() {
+			if c.State() != nil {
+				cancel()
+			} else {
+				time.AfterFunc(max(timeout/2, timeout-closeReserve), cancel)
+			}
+		})
 		running.Go(func() { c.Run(ctx) })
 	}
 	return func() {
-		cancel()
+		cancelAll()
 		running.Wait()
 	}
 }

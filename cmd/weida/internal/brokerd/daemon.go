@@ -87,7 +87,7 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 		stopServing()
 		return errors.Join(err, <-serveErr)
 	}
-	stopConnectors := d.startConnectors()
+	stopConnectors := d.startConnectors(ctx)
 	defer stopConnectors()
 	d.admin.ready.Store(true)
 	for _, url := range d.urls {
