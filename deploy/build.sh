@@ -3,7 +3,7 @@
 #
 # Builds release artifacts into dist/. A commit produces the same bytes wherever it is built.
 #
-#   OS/ARCH   static binaries; linux/arm is for ARMv6 and later
+#   OS/ARCH   static binaries; linux/arm is for ARMv6 and later. 64-bit Linux also gets weida-cluster
 #   edge-ARCH a small weir for Linux, without the optional sinks
 #   deb-ARCH  a Debian package
 #   notices   the licences of all linked modules
@@ -43,7 +43,8 @@ binary() { # OS ARCH
 notices() { # writes dist/NOTICES, with the licence of each module that a binary contains
 	{
 		echo "weir and weida contain these modules, under these licences."
-		GOOS=linux go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' \
+		GOOS=linux go list -tags cluster -deps \
+			-f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' \
 			./cmd/weir ./cmd/weida | sort -u | while read -r module release dir; do
 			printf '\n%s\n%s %s\n\n' "$(printf '%80s' | tr ' ' =)" "$module" "$release"
 			found=$(find "$dir" -maxdepth 1 -type f \( -iname 'licen[cs]e*' -o -iname 'copying*' -o -iname 'notice*' \) | sort)
@@ -145,6 +146,10 @@ for target in "$@"; do
 	version) package_version ;;
 	edge-*) program weir-edge ./cmd/weir linux "${target#edge-}" $no_sinks ;;
 	deb-*) binary linux "${target#deb-}" && package "${target#deb-}" ;;
+	linux/amd64 | linux/arm64)
+		binary linux "${target#*/}"
+		program weida-cluster ./cmd/weida linux "${target#*/}" cluster
+		;;
 	*) binary "${target%/*}" "${target#*/}" ;;
 	esac
 done

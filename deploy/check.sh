@@ -20,11 +20,14 @@ mkdir "$work/tree"
 git ls-files -z -co --exclude-standard | tar -c --null -T - | tar -x -C "$work/tree"
 git archive HEAD cmd/internal/command/archive.go | tar -x -C "$work/tree"
 "$work/tree/deploy/build.sh" linux/amd64 linux/arm64 darwin/arm64 >/dev/null
-for b in weir-linux-amd64 weir-linux-arm64 weir-darwin-arm64 weida-linux-amd64 weida-linux-arm64 weida-darwin-arm64; do
+for b in weir-linux-amd64 weir-linux-arm64 weir-darwin-arm64 weida-linux-amd64 weida-linux-arm64 weida-darwin-arm64 \
+	weida-cluster-linux-amd64 weida-cluster-linux-arm64; do
 	cmp "dist/$b" "$work/tree/dist/$b" || fail "$b differs between two build directories"
 done
 echo "builds in two directories produced identical binaries"
 case $(uname -m) in x86_64) arch=amd64 ;; aarch64) arch=arm64 ;; *) arch= ;; esac
+"dist/weida-cluster-linux-$arch" node drain --help | grep -q quorum || fail "weida-cluster has no cluster commands"
+grep -q nats-io/nats-server dist/NOTICES || fail "the notices lack the cluster's engine"
 for b in weir weida; do
 	"dist/$b-linux-$arch" version | grep -q "$commit" || fail "$b version does not print the commit"
 	[ -n "${WEIR_VERSION:-}" ] ||
