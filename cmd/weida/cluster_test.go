@@ -185,7 +185,10 @@ func TestCluster(t *testing.T) {
 	}
 
 	r := cluster("queue", "create", "/q", patiently)
-	r.want(t, 0, nodes[0].url("/q")+"\n"+nodes[1].url("/q")+"\n"+nodes[2].url("/q")+"\n", "")
+	r.want(t, 0, nodes[0].url("/q")+"\n"+nodes[1].url("/q")+"\n"+nodes[2].url("/q")+"\n", "any one node")
+	cluster("queue", "create", "/q2", "--max-bytes", "5GB").want(t, 1, "", "cluster.max_store")
+	cluster("queue", "set", "/q", "--max-bytes", "5GB").want(t, 1, "", "cluster.max_store")
+	cluster("queue", "set", "/q", "--replicas", "5").want(t, 1, "", "cluster.peers")
 	cluster("queue", "create", "/q").want(t, 1, "", "already exists")
 	cluster("queue", "create", "/q2", "--replicas", "2").want(t, 1, "", "3 or 5")
 	cluster("queue", "create", "/q2", "--max-attempts", "2", "--dead-letter", "/none").want(t, 1, "", "create it first")
@@ -221,6 +224,10 @@ func TestCluster(t *testing.T) {
 	// The first request may still go to the dead owner. Its outcome is unknown, so the retry may
 	// add a duplicate.
 	launchtest.Until(t, "another owner", func() bool { return request(others[0], "/q", "after").code == 0 })
+	launchtest.Until(t, "the dead node to show", func() bool {
+		return listQueues(t, others[0])[0].CurrentReplicas == 2
+	})
+	cluster("node", "drain", others[1].name).want(t, 1, "", "--force")
 	rest := start(t, nil, nil, "sub", others[1].url("/q"), "--queue")
 	cluster("queue", "delete", "/q", "--drain", "1m").want(t, 0, "", "")
 	if code := rest.AwaitExit(); code != 1 || !strings.Contains(rest.Log.String(), `there is no queue "/q"`) {
@@ -280,6 +287,9 @@ func TestCluster(t *testing.T) {
 		return strings.Contains(run(t, nil, "queue", "peek", "/dead", "--raw", "--admin", others[1].admin()).out, "xxx")
 	})
 
+	if r := cluster("queue", "list", patiently); r.code != 0 {
+		t.Fatal(r.err)
+	}
 	last := owner(t, nodes, "/q")
 	cluster("node", "drain", last.name).want(t, 0, "", "")
 	launchtest.Until(t, "another owner", func() bool {

@@ -11,7 +11,7 @@ import (
 )
 
 // previousRelease is the newest commit deployed in real clusters. Update it with each release.
-const previousRelease = "5388857"
+const previousRelease = "97b3ac6d"
 
 // TestClusterUpgrade does a rolling upgrade and a rolling downgrade under load.
 func TestClusterUpgrade(t *testing.T) {

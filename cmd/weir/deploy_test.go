@@ -84,7 +84,10 @@ func TestEverySeriesExists(t *testing.T) {
 
 func TestAlertRules(t *testing.T) {
 	promtool := tool(t, "promtool", "prometheus")
-	for _, args := range [][]string{{"check", "rules", "weir.rules.yml"}, {"test", "rules", "weir.rules.test.yml"}} {
+	for _, args := range [][]string{
+		{"check", "rules", "weir.rules.yml", "weida.rules.yml"},
+		{"test", "rules", "weir.rules.test.yml", "weida.rules.test.yml"},
+	} {
 		cmd := exec.Command(promtool, args...)
 		cmd.Dir = "../../deploy/prometheus"
 		if out, err := cmd.CombinedOutput(); err != nil {

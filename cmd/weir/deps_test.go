@@ -346,10 +346,13 @@ var edges = map[string][]string{
 	"cmd/weida/internal/connectorcmd": {"cmd/weida/internal/brokerapi", "github.com/spf13/cobra"},
 
 	// Clustered queues, built only with -tags cluster.
-	"weida/cluster/engine":     {"weida", "github.com/nats-io/nats-server/v2/server", "github.com/nats-io/nats.go/..."},
+	"internal/replication": {},
+	"weida/cluster/engine": {
+		"internal/replication", "weida", "github.com/nats-io/nats-server/v2/server", "github.com/nats-io/nats.go/...",
+	},
 	"weida/cluster/compaction": {"weida/broker", "weida/broker/journal"},
 	"weida/cluster": {
-		"internal/uplink",
+		"internal/uplink", "internal/replication",
 		"weida/cluster/compaction", "internal/connectors", "weida/transport",
 		"golang.org/x/sync/errgroup", "weida/connector", "weida/cluster/engine", "internal/event", "weida",
 		"weida/broker", "weida/internal/backlog", "weida/wire",
@@ -482,7 +485,7 @@ var edges = map[string][]string{
 		"internal/expiry",
 		"internal/peers",
 		"weida/web", "internal/durabledir", "internal/connectors", "weida/session", "weida/transport",
-		"internal/secret", "internal/secretfile", "internal/unixsocket", "weida/connector",
+		"internal/secret", "internal/secretfile", "internal/unixsocket", "weida/connector", "internal/replication",
 		"cmd/internal/command", "cmd/internal/httpadmin", "cmd/internal/service", "internal/setting",
 		"cmd/weida/internal/brokerapi", "wab", "wab/record", "wab/segfile", "weida", "weida/broker",
 		"weida/broker/wabstore", "weida/cluster", "github.com/prometheus/client_golang/...", "github.com/spf13/cobra",

@@ -12,6 +12,9 @@ const (
 	// from a queue.
 	TakesRequests   = 0x77656903
 	TakesDeliveries = 0x77656904
+	// SilentFilter is subscribed to by a cluster node while the consumer that it relays is not responding. It gets
+	// no credit, so it has no effect on an owner that does not know it.
+	SilentFilter = "_weida.silent"
 	// IDExtension holds the id of a single message.
 	IDExtension = 64
 	// BatchExtension holds the Header of a batch, and on its confirm a Share or nothing.

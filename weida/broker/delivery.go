@@ -27,7 +27,12 @@ type consumer struct {
 	// Guarded by queueServer.mu.
 	queue   []Delivery
 	watched map[*weida.Cursors]*sent // deliveries awaiting a report
+
+	// Also guarded by queueServer.mu: the link is not responding, or the consumer that a cluster node relays is not.
+	linkSilent, relaySilent bool
 }
+
+func (c *consumer) silent() bool { return c.linkSilent || c.relaySilent }
 
 // sent is a transfer that has been opened.
 type sent struct {
@@ -54,12 +59,20 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 	}()
 	s.update(func(q *Queue) {
 		c := s.consumerLocked(ctx, e.Consumer)
+		if s.forwarded && e.Filter == uplink.SilentFilter {
+			c.relaySilent = e.Kind == weida.Subscribed
+			q.setSilent(c.id, c.silent())
+			return
+		}
 		key := Key{Consumer: c.id, Filter: e.Filter}
 		switch e.Kind {
 		case weida.Subscribed:
 			refused = q.Subscribe(key)
 			if c.batches {
 				q.takesBatches(key)
+			}
+			if c.silent() {
+				q.setSilent(c.id, true)
 			}
 		case weida.Granted:
 			s.grantLocked(key, e.Limit)
@@ -98,7 +111,10 @@ func (s *queueServer) watchSilence(ctx context.Context, c *consumer) {
 	for was := false; ; {
 		silent, changed := c.link.Silent()
 		if silent != was {
-			s.update(func(q *Queue) { q.setSilent(c.id, silent) })
+			s.update(func(q *Queue) {
+				c.linkSilent = silent
+				q.setSilent(c.id, c.silent())
+			})
 			was = silent
 		}
 		select {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/cluster/compaction"
 	"github.com/weir-agent/weir/weida/internal/backlog"
 )
 
@@ -144,6 +145,9 @@ func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 	}
 	// The log has no owner until a resource refers to it.
 	q := Queue{Generation: 1, Stream: "Q" + randomName(), Spec: spec}
+	if err := n.checkCapacity(n.engine.Survey(ctx), q); err != nil {
+		return err
+	}
 	if err := n.reconcileWithRetry(ctx, q); err != nil {
 		return err
 	}
@@ -185,6 +189,7 @@ func (n *Node) restoreRecords(ctx context.Context, q Queue, r *bufio.Reader) err
 	defer cancel()
 	s := newStore(ctx, cancel, n.engine, q.Stream, q.Spec.KnownIDs)
 	var records [][]byte
+	space := compaction.Limit(q.Spec.MaxBytes)
 	for bytes := 0; ; {
 		length, err := binary.ReadUvarint(r)
 		if errors.Is(err, io.EOF) {
@@ -199,6 +204,10 @@ func (n *Node) restoreRecords(ctx context.Context, q Queue, r *bufio.Reader) err
 		}
 		if err != nil {
 			return fmt.Errorf("the backup is damaged: %w", err)
+		}
+		space -= int64(len(record))
+		if space < 0 {
+			return fmt.Errorf("%w: the backup exceeds the space that its max_bytes reserves", errFull)
 		}
 		records = append(records, record)
 		if bytes += len(record); bytes > chunkBytes {

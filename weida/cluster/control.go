@@ -4,7 +4,9 @@ package cluster
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -64,27 +66,91 @@ func (n *Node) reconcile(ctx context.Context, q Queue) error {
 		}
 		return n.kv.Purge(ctx, queuePrefix+id)
 	}
-	config := jetstream.StreamConfig{
-		Name: q.Stream, Subjects: []string{q.Stream}, Storage: jetstream.FileStorage, Replicas: q.Spec.Replicas,
-		Discard: jetstream.DiscardNew, MaxBytes: compaction.Limit(q.Spec.MaxBytes), MaxMsgSize: engine.MaxPayload,
-		AllowDirect: true,
-		Description: q.Spec.Path, Duplicates: time.Second,
-	}
-	// Keep the old limit for now: a full log accepts no settlements, so it could never shrink.
-	var long error
 	stream, err := n.engine.JS.Stream(ctx, q.Stream)
-	if err == nil {
-		now := stream.CachedInfo()
-		if now.Config.MaxBytes > config.MaxBytes && now.State.Bytes+compaction.SlackBytes > uint64(config.MaxBytes) {
-			config.MaxBytes, long = now.Config.MaxBytes, errLongLog
-		}
-	} else if !errors.Is(err, jetstream.ErrStreamNotFound) {
+	if errors.Is(err, jetstream.ErrStreamNotFound) {
+		stream, err = n.createLog(ctx, q)
+	}
+	if err != nil {
 		return err
 	}
-	if _, err := n.engine.JS.CreateOrUpdateStream(ctx, config); err != nil {
+	now := stream.CachedInfo()
+	config := logConfig(q)
+	var long error
+	if needsOldLimit(now, q) {
+		config.MaxBytes = now.Config.MaxBytes
+		long = errLongLog
+	}
+	// The replicas change separately, because that fails while there are too few nodes.
+	if now.Config.MaxBytes != config.MaxBytes || now.Config.Placement != nil {
+		unscaled := config
+		unscaled.Replicas = now.Config.Replicas
+		if _, err := n.engine.JS.UpdateStream(ctx, unscaled); err != nil {
+			return err
+		}
+	}
+	if now.Config.Replicas != config.Replicas {
+		if _, err := n.engine.JS.UpdateStream(ctx, config); err != nil {
+			return err
+		}
+	}
+	if err := n.scaleBucket(ctx, q.Spec.Replicas); err != nil {
 		return err
 	}
 	return long
+}
+
+// logConfig returns the configuration of a queue's stream. It has no size limit, because a full stream would
+// accept neither settlements nor a new owner's fence. The owner enforces max_bytes, and compacts the log.
+func logConfig(q Queue) jetstream.StreamConfig {
+	return jetstream.StreamConfig{
+		Name: q.Stream, Subjects: []string{q.Stream}, Storage: jetstream.FileStorage, Replicas: q.Spec.Replicas,
+		Discard: jetstream.DiscardNew, MaxBytes: -1, MaxMsgSize: engine.MaxPayload, AllowDirect: true,
+		Description: q.Spec.Path, Duplicates: time.Second,
+	}
+}
+
+// needsOldLimit reports whether a stream must keep the limit that release 1.2.0 gave it. During a rolling upgrade,
+// such a node would give an unlimited stream the limit for a lowered max_bytes at once, and so truncate the log.
+func needsOldLimit(now *jetstream.StreamInfo, q Queue) bool {
+	size := int64(now.State.Bytes) + compaction.SlackBytes
+	return size > compaction.Limit(q.Spec.MaxBytes) && size < now.Config.MaxBytes
+}
+
+// createLog creates a queue's stream on nodes that have space for it.
+func (n *Node) createLog(ctx context.Context, q Queue) (jetstream.Stream, error) {
+	s := n.engine.Survey(ctx)
+	placed := slices.DeleteFunc(n.Queues(), func(other Queue) bool { return !s.Group(other.Stream, 0, s).Found() })
+	full, err := n.checkSpace(s, q, placed)
+	if err != nil {
+		return nil, err
+	}
+	config := logConfig(q)
+	if len(full) > 0 {
+		config.Placement = new(jetstream.Placement)
+		for _, name := range full {
+			config.Placement.Tags = append(config.Placement.Tags, "!"+hex.EncodeToString([]byte(name)))
+		}
+	}
+	return n.engine.JS.CreateStream(ctx, config)
+}
+
+// scaleBucket gives the bucket at least as many replicas as a queue has. A new owner announces itself there, so a
+// queue survives no more failures than the bucket does.
+func (n *Node) scaleBucket(ctx context.Context, replicas int) error {
+	if replicas <= defaultReplicas || n.kv == nil {
+		return nil
+	}
+	bucket, err := n.engine.JS.Stream(ctx, "KV_"+bucketName)
+	if err != nil {
+		return err
+	}
+	config := bucket.CachedInfo().Config
+	if config.Replicas >= replicas {
+		return nil
+	}
+	config.Replicas = replicas
+	_, err = n.engine.JS.UpdateStream(ctx, config)
+	return err
 }
 
 // reportPending records in the status why a queue cannot be set up. It leaves the status of an

@@ -31,7 +31,8 @@
 //	                      is the newest, it is stored. Otherwise the queue has a new owner and
 //	                      the outcome of the whole step is unknown.
 //	stream full           The message is not stored. Changes fully contained in earlier
-//	                      messages of the step stay stored.
+//	                      messages of the step stay stored. Only a stream that an earlier
+//	                      release has configured has a size limit.
 //
 // # Resources
 //

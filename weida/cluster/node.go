@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -38,7 +39,7 @@ const (
 // Options configures a node. All fields without a default are required.
 type Options struct {
 	Name     string              // cluster name
-	Node     string              // this node's name; never reuse it for another machine
+	Node     string              // this node's name, unique among the running nodes
 	Listen   string              // host:port for other nodes, TCP and UDP
 	Seeds    []string            // addresses of the other nodes; may include this one
 	Peers    []weida.Fingerprint // the keys of all nodes
@@ -131,15 +132,40 @@ func Start(o Options, front *weida.Listener) (*Node, error) {
 	n := &Node{
 		opts: o, front: front, loaded: make(chan struct{}), cache: newBucketCache(), owned: map[string]*ownership{},
 		running: map[string]*runningConnector{}, proxies: map[string]*proxy{},
-		self: Member{Name: o.Node, Fingerprint: id.Fingerprint(), Peer: o.Listen},
+		self: Member{Name: o.Node, Fingerprint: id.Fingerprint(), Peer: advertised(o.Listen, o.Seeds)},
 	}
 	if n.engine, err = engine.Start(n.opts.engine()); err != nil {
 		return nil, err
+	}
+	if config := n.engine.Server.JetStreamConfig(); config != nil {
+		n.self.MaxStore = config.MaxStore
 	}
 	if err := n.listen(); err != nil {
 		return nil, errors.Join(err, n.engine.Close())
 	}
 	return n, nil
+}
+
+// advertised returns the address at which other nodes reach one that listens at listen. They cannot dial a
+// wildcard, so it is replaced by the local address on the route to the seeds.
+func advertised(listen string, seeds []string) string {
+	host, port, _ := net.SplitHostPort(listen) // the engine reports an invalid address
+	if !net.ParseIP(host).IsUnspecified() {
+		return listen
+	}
+	for _, seed := range seeds {
+		conn, err := net.DialTimeout("udp", seed, dialTimeout) // selects a route, and sends nothing
+		if err != nil {
+			continue
+		}
+		local := conn.LocalAddr().(*net.UDPAddr).IP
+		_ = conn.Close()
+		host = local.String()
+		if !local.IsLoopback() {
+			break
+		}
+	}
+	return net.JoinHostPort(host, port)
 }
 
 // localBus is the in-process address at which a node reaches its own queues.

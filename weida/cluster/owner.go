@@ -97,10 +97,9 @@ func (n *Node) serveOwned(ctx context.Context, lost context.CancelFunc, o *owner
 	options := broker.QueueOptions{Path: q.Spec.Path, Store: s, Forwarded: true, Config: config}
 	if to := q.Spec.DeadLetter; to != "" {
 		options.DeadLetter = to
-		options.TakeDeadLetter = func(ctx context.Context, m *broker.Message) error {
-			_, err := n.sendToQueue(ctx, to, []*broker.Message{m})
-			return err
-		}
+		link := &queueLink{node: n, path: to}
+		defer link.close()
+		options.TakeDeadLetter = link.send
 	}
 	b, err := broker.New(n.inner, broker.Options{
 		Queues: []broker.QueueOptions{options}, Log: n.opts.Log, MoveElsewhere: n.sendToQueue,

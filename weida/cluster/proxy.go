@@ -506,29 +506,3 @@ func forwardOneWay(
 		}
 	}
 }
-
-// sendToQueue sends messages that leave one queue to the owner of another, in order. It returns how many
-// are stored there.
-func (n *Node) sendToQueue(ctx context.Context, to string, messages []*broker.Message) (int, error) {
-	status := n.Status(to)
-	owner, exists := n.member(status.Owner)
-	if !exists || status.Phase != Ready {
-		return 0, errNoOwner
-	}
-	requester := n.runtime.Requester(n.clientTLS())
-	defer func() { _ = requester.Close() }() // it always returns nil
-	dial, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-	if err := requester.Connect(dial, n.address(owner, to)); err != nil {
-		return 0, err
-	}
-	for i, m := range messages {
-		send, cancel := context.WithTimeout(ctx, commitTimeout)
-		err := sendToOwner(send, requester, broker.ForwardDeadLetter(m), m.Body)
-		cancel()
-		if err != nil {
-			return i, err
-		}
-	}
-	return len(messages), nil
-}

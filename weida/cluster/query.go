@@ -59,7 +59,9 @@ func (n *Node) Ask(ctx context.Context, name, query string) ([]byte, error) {
 	}
 	requester := n.runtime.Requester(n.clientTLS())
 	defer func() { _ = requester.Close() }() // it always returns nil
-	if err := requester.Connect(ctx, n.address(m, askPath)); err != nil {
+	dial, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	if err := requester.Connect(dial, n.address(m, askPath)); err != nil {
 		return nil, err
 	}
 	reply, err := requester.Request(ctx, weida.Meta{}, []byte(query))

@@ -245,9 +245,16 @@ func untilLost(ctx context.Context, events *weida.Events) {
 	}
 }
 
-// forwardCredit forwards the consumer's credit to an owner until ctx is canceled.
+// forwardCredit forwards the consumer's credit and silence to an owner until ctx is canceled.
 func (r *relay) forwardCredit(ctx context.Context, s *weida.Subscriber) error {
-	for {
+	for wasSilent := false; ; {
+		silent, silenceChanged := r.consumer.Silent()
+		if silent != wasSilent {
+			if err := r.forwardSilence(s, silent); err != nil {
+				return err
+			}
+			wasSilent = silent
+		}
 		changed := r.changed.Next()
 		r.mu.Lock()
 		limit := min(r.received+r.limit-min(r.limit, r.delivered), wire.MaxVarint)
@@ -259,10 +266,23 @@ func (r *relay) forwardCredit(ctx context.Context, s *weida.Subscriber) error {
 		}
 		select {
 		case <-changed:
+		case <-silenceChanged:
 		case <-ctx.Done():
 			return nil
 		}
 	}
+}
+
+// forwardSilence tells the owner to stop or resume new deliveries. Credit cannot do that, because it only grows.
+func (r *relay) forwardSilence(s *weida.Subscriber, silent bool) error {
+	if !silent {
+		s.Unsubscribe(uplink.SilentFilter)
+		return nil
+	}
+	err := s.Subscribe(uplink.SilentFilter)
+	r.proxy.node.opts.Log.Info("a consumer is not responding, and gets no new messages", "queue", r.proxy.path,
+		"peer", r.consumer.Peer().String())
+	return err
 }
 
 // deliver forwards a message, and starts a goroutine that relays the consumer's report to the owner

@@ -11,8 +11,59 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/internal/replication"
 	"github.com/weir-agent/weir/weida/cluster/engine"
 )
+
+// maxLag is how long a replica may take to reach its leader's position, and still count as current.
+const maxLag = time.Second
+
+// Replication asks all nodes about their replicas. It works without a quorum, and takes a few seconds if a node
+// hangs. The result is for weida's own commands, and its fields may change.
+func (n *Node) Replication(ctx context.Context) replication.State {
+	first := n.engine.Survey(ctx)
+	state := n.stateOf(first, first)
+	for end := time.Now().Add(maxLag); lags(state) && time.Now().Before(end); {
+		select {
+		case <-time.After(pollInterval):
+		case <-ctx.Done():
+			return state
+		}
+		state = n.stateOf(n.engine.Survey(ctx), first)
+	}
+	return state
+}
+
+func lags(state replication.State) bool {
+	for _, g := range state.Groups {
+		if g.Lags() {
+			return true
+		}
+	}
+	return false
+}
+
+func (n *Node) stateOf(s, first replication.Survey) replication.State {
+	state := replication.State{Queues: map[string]replication.Group{}, Quorum: s.Quorum}
+	var placed []Queue
+	mostReplicas := defaultReplicas
+	for _, r := range n.Resources() {
+		q := r.Queue
+		g := s.Group(q.Stream, q.Spec.Replicas, first)
+		hasLog := g.Found() || r.Status.Owner != ""
+		if q.Deleting || !hasLog {
+			continue
+		}
+		state.Queues[q.Spec.Path] = g
+		mostReplicas = max(mostReplicas, q.Spec.Replicas)
+		if g.Found() {
+			placed = append(placed, q)
+		}
+	}
+	state.Settings = s.Group("KV_"+bucketName, mostReplicas, first)
+	state.Nodes = n.nodesOf(s, placed)
+	return state
+}
 
 // Behind returns the number of this node's replicas that are not up to date, for example after a
 // restart or on a new disk. Until it is zero, losing another machine may leave too few copies.
@@ -53,8 +104,7 @@ func (n *Node) joined(ctx context.Context, stream string, wanted int) error {
 	}
 	wanted = max(wanted, info.Config.Replicas)
 	if nodes := holders(info.Cluster); len(nodes) < wanted && !slices.Contains(nodes, n.opts.Node) {
-		return fmt.Errorf("it has %d of %d replicas, and none on this node yet (is there room in cluster.max_store?)",
-			len(nodes), wanted)
+		return fmt.Errorf("it has %d of %d replicas, and none on this node yet", len(nodes), wanted)
 	}
 	return nil
 }
@@ -64,10 +114,16 @@ func (n *Node) joined(ctx context.Context, stream string, wanted int) error {
 func (n *Node) awaitRemoval(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
-	for _, stream := range n.streams() {
-		for ctx.Err() == nil && slices.Contains(holders(n.group(ctx, stream)), name) {
-			time.Sleep(handoverPoll)
+	for ctx.Err() == nil {
+		s := n.engine.Survey(ctx)
+		counted := slices.ContainsFunc(n.streams(), func(stream string) bool {
+			g := s.Group(stream, 0, s)
+			return g.Leader != "" && g.On(name)
+		})
+		if !counted {
+			return
 		}
+		time.Sleep(pollInterval)
 	}
 }
 

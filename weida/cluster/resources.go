@@ -15,6 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/internal/replication"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster/engine"
@@ -148,6 +149,10 @@ type Member struct {
 	Clients []string `json:"clients"`
 	// Draining means that the node hands over its queues and owns none until it restarts.
 	Draining bool `json:"draining,omitempty"`
+	// MaxStore is the node's space for logs in bytes, or 0 if it has not published it.
+	MaxStore int64 `json:"max_store,omitempty"`
+	// State is "in service", "catching up", "drained", "no quorum" or "unreachable". Only the admin API sets it.
+	State string `json:"state,omitempty"`
 }
 
 func queueID(path string) string {
@@ -196,6 +201,7 @@ func (n *Node) Create(ctx context.Context, spec Spec) error {
 }
 
 func (n *Node) add(ctx context.Context, q Queue) error {
+	survey := n.engine.Survey(ctx)
 	return n.commit(ctx, queuePrefix+queueID(q.Spec.Path), func() (any, error) {
 		if now := n.queue(q.Spec.Path); now != nil && now.Stream != q.Stream {
 			return nil, fmt.Errorf("queue %s: %w", q.Spec.Path, ErrExists)
@@ -203,7 +209,10 @@ func (n *Node) add(ctx context.Context, q Queue) error {
 		if len(n.Queues()) >= maxQueues {
 			return nil, fmt.Errorf("%w: the cluster has reached its limit of %d queues", ErrSpec, maxQueues)
 		}
-		return &q, n.check(&q.Spec)
+		if err := n.check(&q.Spec); err != nil {
+			return nil, err
+		}
+		return &q, n.checkCapacity(survey, q)
 	})
 }
 
@@ -233,15 +242,23 @@ func (n *Node) check(spec *Spec) error {
 
 // Set changes the spec of a queue, except for its path.
 func (n *Node) Set(ctx context.Context, path string, change func(*Spec) error) error {
+	survey := n.engine.Survey(ctx)
 	return n.update(ctx, path, func(q *Queue) error {
 		if q.Deleting {
 			return fmt.Errorf("queue %s: %w: it is being deleted", path, ErrNotFound)
 		}
+		before := q.Spec
 		if err := change(&q.Spec); err != nil {
 			return fmt.Errorf("queue %s: %w: %w", path, ErrSpec, err)
 		}
 		q.Spec.Path = path
-		return n.check(&q.Spec)
+		if err := n.check(&q.Spec); err != nil {
+			return err
+		}
+		if q.Spec.MaxBytes <= before.MaxBytes && q.Spec.Replicas <= before.Replicas {
+			return nil
+		}
+		return n.checkCapacity(survey, *q)
 	})
 }
 
@@ -339,15 +356,14 @@ func (n *Node) awaitSeq(ctx context.Context, seq uint64) error {
 	}
 }
 
-// Drain asks a node to hand over its queues.
+// Drain asks a node to hand over its queues. Like Remove, it does not check that the queues keep a majority.
 func (n *Node) Drain(ctx context.Context, name string) error {
 	m, exists := n.member(name)
 	if !exists {
 		return fmt.Errorf("there is no node %s", name)
 	}
 	m.Draining = true
-	_, err := n.kv.Put(ctx, nodePrefix+name, encode(m))
-	return unavailable(err)
+	return n.commit(ctx, nodePrefix+name, func() (any, error) { return m, nil })
 }
 
 // electionTimeout allows a Raft group several attempts to elect a leader.
@@ -366,7 +382,10 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	if running {
 		return fmt.Errorf("%s is running and would rejoin: stop it first", name)
 	}
-	if err := n.engine.RemoveServer(ctx, name); err != nil {
+	err = n.engine.RemoveServer(ctx, name)
+	_, listed := n.member(name)
+	interrupted := listed && errors.Is(err, replication.ErrNotMember) // an earlier removal got only this far
+	if err != nil && !interrupted {
 		return err
 	}
 	n.awaitRemoval(ctx, name)

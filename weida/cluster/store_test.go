@@ -100,6 +100,22 @@ func openStore(t *testing.T, e *engine.Engine, stream string) (*store, broker.St
 	return s, state
 }
 
+// limitLog gives a stream a size limit of its own, as releases up to 1.2.0 do.
+func limitLog(t *testing.T, s *store, bytes int64) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	stream, err := s.js.Stream(ctx, s.stream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := stream.CachedInfo().Config
+	config.MaxBytes = bytes
+	if _, err := s.js.UpdateStream(ctx, config); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func message(seq broker.Seq, size int) *broker.Message {
 	m := &broker.Message{Topic: "t", Body: make([]byte, size)}
 	m.ID[0], m.ID[1], m.ID[2], m.ID[3] = byte(seq), byte(seq>>8), byte(seq>>16), 1
@@ -229,15 +245,7 @@ func TestStore(t *testing.T) {
 		const size = 1 << 20
 		stream := newStream(t, engines[0], 3, 1<<20)
 		s, _ := openStore(t, engines[0], stream)
-		info, err := s.js.Stream(t.Context(), stream)
-		if err != nil {
-			t.Fatal(err)
-		}
-		config := info.CachedInfo().Config
-		config.MaxBytes = 5 * size
-		if _, err := s.js.UpdateStream(t.Context(), config); err != nil {
-			t.Fatal(err)
-		}
+		limitLog(t, s, 5*size)
 		errs := s.Append([]broker.Op{
 			{Kind: broker.OpAdmit, Seq: 1, Message: message(1, size)},
 			{Kind: broker.OpAdmit, Seq: 2, Message: message(2, size)},
@@ -255,6 +263,25 @@ func TestStore(t *testing.T) {
 			t.Errorf("the log has %d messages, ids %v, next %d; want message 2, the id of message 1, and 4",
 				len(state.Messages), state.IDs, state.Next)
 		}
+	})
+	t.Run("FullLogOfAnEarlierRelease", func(t *testing.T) {
+		stream := newStream(t, engines[0], 1, 1<<20)
+		s, _ := openStore(t, engines[0], stream)
+		mustAppend(t, s, broker.Op{Kind: broker.OpAdmit, Seq: 1, Message: message(1, 1<<20)})
+		info, err := s.info()
+		if err != nil {
+			t.Fatal(err)
+		}
+		limitLog(t, s, int64(info.Bytes))
+		raised := Queue{Generation: 2, Stream: stream, Spec: Spec{Path: "/q", Replicas: 1, MaxBytes: 2 << 30}}
+		if err := (&Node{engine: engines[0]}).reconcile(t.Context(), raised); err != nil {
+			t.Fatal(err)
+		}
+		owner, state := openStore(t, engines[1], stream)
+		if len(state.Messages) != 1 {
+			t.Fatalf("the new owner has %d messages, want 1", len(state.Messages))
+		}
+		mustAppend(t, owner, broker.Op{Kind: broker.OpSettle, Seq: 1})
 	})
 	// An owner crashed while copying a message to the end of the log, leaving a partial copy.
 	t.Run("HalfMoved", func(t *testing.T) {
@@ -280,6 +307,7 @@ func TestStore(t *testing.T) {
 		for seq := broker.Seq(1); seq <= last; seq++ {
 			mustAppend(t, s, broker.Op{Kind: broker.OpAdmit, Seq: seq, Message: message(seq, size)})
 		}
+		limitLog(t, s, compaction.Limit(10*size))
 		n := &Node{engine: engines[0]}
 		smaller := Queue{Generation: 2, Stream: stream, Spec: Spec{Path: "/q", Replicas: 1, MaxBytes: 4096}}
 		if err := n.reconcile(t.Context(), smaller); !errors.Is(err, errLongLog) {

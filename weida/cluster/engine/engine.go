@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/internal/replication"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -107,6 +109,7 @@ func Start(o *Options) (*Engine, error) {
 			PoolSize: -1,
 		},
 		Routes: routes,
+		Tags:   []string{hex.EncodeToString([]byte(o.Node))}, // for placement; tags ignore case, and names do not
 	}
 	s, err := server.NewServer(so)
 	if err != nil {
@@ -291,7 +294,7 @@ func (e *Engine) Runs(ctx context.Context, name string) (bool, error) {
 // RemoveServer removes a permanently lost node from the Raft groups. That node may have been the
 // leader, so unanswered requests are retried.
 func (e *Engine) RemoveServer(ctx context.Context, name string) error {
-	request, err := json.Marshal(server.JSApiMetaServerRemoveRequest{Server: name})
+	request, err := json.Marshal(server.JSApiMetaServerRemoveRequest{Peer: replication.PeerID(name)})
 	if err != nil {
 		return err
 	}
@@ -310,6 +313,8 @@ func (e *Engine) RemoveServer(ctx context.Context, name string) error {
 			unanswered = true
 		case result.Error == nil, unanswered && result.Error.ErrCode == codeNotMember:
 			return nil
+		case result.Error.ErrCode == codeNotMember:
+			return fmt.Errorf("removing node %s: %w", name, replication.ErrNotMember)
 		case result.Error.ErrCode != codeChanging:
 			return fmt.Errorf("removing node %s: %s", name, result.Error.Description)
 		default:

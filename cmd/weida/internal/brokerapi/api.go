@@ -53,11 +53,18 @@ type Queue struct {
 	State string `json:"state,omitempty"`
 	// Unknown means that the queue's owner did not reply, so the counts are 0.
 	Unknown bool `json:"unknown,omitempty"`
+	// Replicas is how many replicas a cluster's queue should have, and CurrentReplicas how many are up to date.
+	Replicas        int `json:"replicas,omitempty"`
+	CurrentReplicas int `json:"current_replicas,omitempty"`
+	// NoQuorum means that too few replicas are reachable for the queue to work.
+	NoQuorum bool `json:"no_quorum,omitempty"`
 }
 
 // Queues is the response of /api/v1/queues.
 type Queues struct {
 	Queues []Queue `json:"queues"`
+	// Warnings are the problems of a cluster that do not belong to one queue.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Message is a queued message.
@@ -107,15 +114,22 @@ func NewClient(address string) *Client {
 // pollInterval is how often WaitReady polls.
 const pollInterval = 50 * time.Millisecond
 
-// WaitReady waits until the broker is serving its queues, and in a cluster counts toward their
-// quorums. If ctx is canceled first, it returns the last error.
-func (c *Client) WaitReady(ctx context.Context) error {
+// WaitReady waits until the broker is serving its queues, and in a cluster until all their replicas are
+// current. If ctx is canceled first, it returns the last error.
+func (c *Client) WaitReady(ctx context.Context) error { return c.waitFor(ctx, "/readyz?joined") }
+
+// WaitAvailable is like WaitReady, but a majority of each queue's replicas is enough.
+func (c *Client) WaitAvailable(ctx context.Context) error {
+	return c.waitFor(ctx, "/readyz?joined=degraded")
+}
+
+func (c *Client) waitFor(ctx context.Context, path string) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var last error
 	for {
 		var ready string
-		err := c.get(ctx, "/readyz?joined", &ready)
+		err := c.get(ctx, path, &ready)
 		if err == nil {
 			return nil
 		}

@@ -167,25 +167,8 @@ func (n *node) options() (cluster.Options, error) {
 func (n *node) routes(local bool) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", n.admin.routes(local))
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		// Only on request: one queue without a majority must not take all nodes out of a load balancer.
-		if r.URL.Query().Has("joined") {
-			if err := n.node.Joined(r.Context()); err != nil {
-				httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf("this node has not joined yet: %v\n", err))
-				return
-			}
-		}
-		switch behind, err := n.node.Behind(r.Context()); {
-		case err != nil:
-			httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf(
-				"cannot determine this node's state: %v\n", err))
-		case behind > 0:
-			httpadmin.Text(w, http.StatusServiceUnavailable,
-				fmt.Sprintf("this node has not caught up yet: %d logs are behind\n", behind))
-		default:
-			n.admin.readyz(w, r)
-		}
-	})
+	mux.HandleFunc("GET /readyz", n.readyz)
+	mux.Handle("GET /metrics", metricsHandler(n.admin.broker, clusterCollector{n}))
 	mux.HandleFunc("GET /api/v1/queues",
 		func(w http.ResponseWriter, r *http.Request) { httpadmin.JSON(w, n.queues(r.Context())) })
 	if !local {
@@ -217,15 +200,18 @@ func (n *node) routes(local bool) http.Handler {
 	mux.HandleFunc("GET /api/v1/resources",
 		func(w http.ResponseWriter, _ *http.Request) { httpadmin.JSON(w, n.node.Resources()) })
 	mux.HandleFunc("GET /api/v1/nodes",
-		func(w http.ResponseWriter, _ *http.Request) { httpadmin.JSON(w, n.node.Members()) })
+		func(w http.ResponseWriter, r *http.Request) { httpadmin.JSON(w, n.members(r.Context())) })
 	mux.HandleFunc("POST /api/v1/nodes/drain", func(w http.ResponseWriter, r *http.Request) {
-		writeResult(w, n.node.Drain(r.Context(), r.FormValue("name")))
+		liftDeadlines(w)
+		writeResult(w, n.drain(r))
 	})
 	mux.HandleFunc("DELETE /api/v1/nodes", func(w http.ResponseWriter, r *http.Request) {
-		writeResult(w, n.node.Remove(r.Context(), r.FormValue("name")))
+		liftDeadlines(w)
+		writeResult(w, n.remove(r))
 	})
-	mux.HandleFunc("GET /api/v1/connectors",
-		func(w http.ResponseWriter, _ *http.Request) { httpadmin.JSON(w, n.node.Connectors()) })
+	mux.HandleFunc("GET /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
+		httpadmin.JSON(w, n.connectors(n.node.Replication(r.Context())))
+	})
 	mux.HandleFunc("POST /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
 		var spec cluster.ConnectorSpec
 		if decode(w, r, &spec) {
@@ -283,7 +269,7 @@ const askTimeout = 2 * time.Second
 
 // queues returns all queues of the cluster, with stats from their owners.
 func (n *node) queues(ctx context.Context) brokerapi.Queues {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	asking, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	members := n.node.Members()
 	replies := make(chan brokerapi.Queues, len(members))
@@ -292,25 +278,34 @@ func (n *node) queues(ctx context.Context) brokerapi.Queues {
 			var all brokerapi.Queues
 			if m.Name == n.config.Cluster.Node {
 				all = n.admin.queues()
-			} else if reply, err := n.node.Ask(ctx, m.Name, "/api/v1/queues"); err == nil {
+			} else if reply, err := n.node.Ask(asking, m.Name, "/api/v1/queues"); err == nil {
 				_ = json.Unmarshal(reply, &all) // ignore an unreadable reply, perhaps from another version
 			}
 			replies <- all
 		}()
 	}
+	state := n.node.Replication(ctx)
 	stats := map[string]brokerapi.Queue{}
 	for range members {
 		for _, q := range (<-replies).Queues {
 			stats[q.Path] = q
 		}
 	}
-	all := brokerapi.Queues{Queues: []brokerapi.Queue{}}
+	all := brokerapi.Queues{Queues: []brokerapi.Queue{}, Warnings: clusterWarnings(state)}
 	for _, r := range n.node.Resources() {
 		q, known := stats[r.Queue.Spec.Path]
 		q.Path, q.State, q.Unknown = r.Queue.Spec.Path, r.State(), !known
 		q.DeadLetter = r.Queue.Spec.DeadLetter
 		if !known && r.Ready() {
 			q.State = "unknown: its owner " + r.Status.Owner + " does not answer"
+		}
+		if g, exists := state.Queues[q.Path]; exists {
+			q.Replicas = g.Wanted
+			q.CurrentReplicas = len(g.Current)
+			q.NoQuorum = !g.HasQuorum()
+			if q.NoQuorum {
+				q.State = g.Problem()
+			}
 		}
 		all.Queues = append(all.Queues, q)
 	}
@@ -320,9 +315,16 @@ func (n *node) queues(ctx context.Context) brokerapi.Queues {
 // atOwner returns a handler that has the owner of the queue ?path answer. If that is this node, it calls local.
 func (n *node) atOwner(local http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		owner := n.node.Status(r.FormValue("path")).Owner
+		path := r.FormValue("path")
+		exists := slices.ContainsFunc(n.node.Queues(), func(q cluster.Queue) bool { return q.Spec.Path == path })
+		knownAbsent := !exists && n.admin.ready.Load()
+		owner := n.node.Status(path).Owner
 		if owner == "" || owner == n.config.Cluster.Node {
-			local(w, r)
+			if _, serves := n.node.Stats(path); serves || knownAbsent {
+				local(w, r)
+			} else {
+				writeResult(w, n.explain(r.Context(), path, fmt.Errorf("queue %s has no owner yet: try again", path)))
+			}
 			return
 		}
 		query := r.URL.Path + "?" + r.Form.Encode()
@@ -332,7 +334,7 @@ func (n *node) atOwner(local http.HandlerFunc) http.HandlerFunc {
 		}
 		reply, err := n.node.Ask(r.Context(), owner, query)
 		if err != nil {
-			httpadmin.Text(w, http.StatusServiceUnavailable, fmt.Sprintf("node %s: %v\n", owner, err))
+			writeResult(w, n.explain(r.Context(), path, fmt.Errorf("node %s: %w", owner, err)))
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")

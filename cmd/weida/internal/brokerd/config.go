@@ -216,7 +216,8 @@ func (c *Cluster) declare(s *setting.Section) {
 // checkCluster validates the [cluster] section and reports settings that conflict with it.
 func (c *Config) checkCluster(l *setting.Loader) {
 	o := &c.Cluster
-	l.If(!clusterSupport, "cluster.name", "is set, but this binary has no cluster support: build it with -tags cluster")
+	l.If(!clusterSupport, "cluster.name",
+		"is set, but this binary has no cluster support: use weida-cluster, or build it with -tags cluster")
 	l.If(len(c.Queues) > 0, "queue", "cannot be used in a cluster: create queues with `weida queue create`")
 	l.If(len(c.Connectors) > 0, "connector",
 		"cannot be used in a cluster: create connectors with `weida connector create`")
@@ -229,6 +230,10 @@ func (c *Config) checkCluster(l *setting.Loader) {
 		host, port, err := net.SplitHostPort(addr)
 		l.If(err != nil || host == "" || port == "", "cluster",
 			`%q in listen or seeds is not host:port, like "10.0.0.1:7444"`, addr)
+	}
+	if host, _, _ := net.SplitHostPort(o.Listen); net.ParseIP(host).IsUnspecified() {
+		l.Warn(l.Origin("cluster.listen"), "cluster.listen", "is a wildcard, which other nodes cannot dial, so they "+
+			"are given this machine's address on the route to the seeds: set the address that they should use")
 	}
 	l.If(len(o.Seeds) == 0, "cluster.seeds", "is empty: list the listen addresses of all nodes")
 	_, err := o.peers()

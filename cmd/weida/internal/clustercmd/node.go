@@ -3,6 +3,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -35,7 +36,7 @@ func Commands() []*cobra.Command {
 func newNodes() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the nodes and how many queues each one owns",
+		Short: "List the nodes, with their states and the number of queues that each owns",
 		Args:  cobra.NoArgs,
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
@@ -61,6 +62,7 @@ func newNodes() *cobra.Command {
 			if m.Draining {
 				state = "drained"
 			}
+			state = cmp.Or(m.State, state) // a node of release 1.2.0 sends none
 			fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", m.Name, m.Peer, owned[m.Name], state, m.Fingerprint)
 		}
 		return w.Flush()
@@ -69,19 +71,29 @@ func newNodes() *cobra.Command {
 }
 
 func newDrain() *cobra.Command {
-	return requestByName(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "drain NODE",
 		Short: "Move queue ownership off a node until it restarts",
-	}, http.MethodPost, "/api/v1/nodes/drain")
+		Long: "Prepares a node for a stop by moving the ownership of its queues to other nodes. The node keeps its " +
+			"replicas, and can own queues again after a restart. The command fails if a queue would lose its " +
+			"quorum when this node and the other drained nodes stop.",
+		Example: "  weida node drain n2",
+	}
+	cmd.Flags().Bool("force", false, "drain the node even if stopping it would make a queue unavailable")
+	return requestByName(cmd, http.MethodPost, "/api/v1/nodes/drain")
 }
 
 func newRemove() *cobra.Command {
-	return requestByName(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a permanently lost node from the cluster",
 		Long: "Removes a permanently lost node from the cluster. Each of its replicas moves to a node that does " +
-			"not have that queue yet, if there is one. Never restart a removed node with its old data.",
-	}, http.MethodDelete, "/api/v1/nodes")
+			"not have that queue yet, if there is one. The command fails unless a majority of each affected " +
+			"queue's replicas is current. Never restart a removed node with its old data.",
+		Example: "  weida node remove n3",
+	}
+	cmd.Flags().Bool("force", false, "remove the node even if a queue has no quorum; confirmed messages may be lost")
+	return requestByName(cmd, http.MethodDelete, "/api/v1/nodes")
 }
 
 // backupSuffix follows the queue's escaped path in the name of a backup file.

@@ -32,11 +32,15 @@ func withClient(cmd *cobra.Command, run func(client *brokerapi.Client, args []st
 	cmd.RunE = func(_ *cobra.Command, args []string) error { return run(brokerapi.NewClient(*admin), args) }
 }
 
-// requestByName makes cmd send one request, with its argument as the name parameter.
+// requestByName makes cmd send one request, with its argument as the name parameter, and --force if it has that.
 func requestByName(cmd *cobra.Command, method, path string) *cobra.Command {
 	cmd.Args = cobra.ExactArgs(1)
 	withClient(cmd, func(client *brokerapi.Client, args []string) error {
-		return send(cmd.Context(), client, method, path+"?"+url.Values{"name": args}.Encode(), nil)
+		query := url.Values{"name": args}
+		if force := cmd.Flags().Lookup("force"); force != nil {
+			query.Set("force", force.Value.String())
+		}
+		return send(cmd.Context(), client, method, path+"?"+query.Encode(), nil)
 	})
 	return cmd
 }
@@ -116,6 +120,7 @@ func newCreate() *cobra.Command {
 		if err := send(cmd.Context(), client, http.MethodPost, "/api/v1/queues", fields); err != nil {
 			return err
 		}
+		cmd.PrintErrln(faultTolerance(args[0], fields["replicas"] == 5))
 		if *wait == 0 {
 			return nil
 		}
@@ -125,6 +130,15 @@ func newCreate() *cobra.Command {
 		return printAddresses(cmd, client, args[0])
 	})
 	return cmd
+}
+
+// faultTolerance says how many failures a new queue survives.
+func faultTolerance(path string, fiveReplicas bool) string {
+	if fiveReplicas {
+		return path + " has 5 replicas, and survives the failure of any two nodes."
+	}
+	return path + " has 3 replicas, and survives the failure of any one node, however large the cluster is.\n" +
+		"To survive two, use five nodes and run: weida queue set " + path + " --replicas 5"
 }
 
 func newSet() *cobra.Command {

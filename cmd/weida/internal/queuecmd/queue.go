@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -52,30 +53,42 @@ func newList() *cobra.Command {
 		Example: "  weida queue list\n  weida queue list --wait 10s\n  weida queue list --json --admin 127.0.0.1:9186",
 	}
 	l.register(cmd)
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for the broker to be ready")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait until the broker is ready and, in a cluster, all "+
+		"replicas are current")
+	degraded := cmd.Flags().Bool("allow-degraded", false, "with --wait: require only a majority of each queue's replicas")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		client := brokerapi.NewClient(l.admin)
 		if wait > 0 {
 			ctx, cancel := context.WithTimeout(cmd.Context(), wait)
 			defer cancel()
-			if err := client.WaitReady(ctx); err != nil {
+			await := client.WaitReady
+			if *degraded {
+				await = client.WaitAvailable
+			}
+			if err := await(ctx); err != nil {
 				return err
 			}
 		}
-		queues, err := client.Queues(cmd.Context())
-		if err != nil {
+		var all brokerapi.Queues
+		if err := client.Do(cmd.Context(), http.MethodGet, "/api/v1/queues", nil, &all); err != nil {
 			return err
 		}
 		out := cmd.OutOrStdout()
 		if l.json {
-			return json.NewEncoder(out).Encode(brokerapi.Queues{Queues: queues})
+			return json.NewEncoder(out).Encode(all)
+		}
+		for _, text := range all.Warnings {
+			cmd.PrintErrln("warning:", text)
 		}
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "QUEUE\tMESSAGES\tUNSETTLED\tDEAD\tBYTES\tCONSUMERS\tADMITTED\tSETTLED\tREFUSED\tSTATE")
-		for _, q := range queues {
+		for _, q := range all.Queues {
 			state := cmp.Or(q.State, "ok")
 			if q.StoreError != "" {
 				state = q.StoreError
+			}
+			if q.CurrentReplicas < q.Replicas && !q.NoQuorum {
+				state += fmt.Sprintf(" (%d of %d replicas are current)", q.CurrentReplicas, q.Replicas)
 			}
 			if q.Unknown {
 				fmt.Fprintf(w, "%s\t?\t?\t?\t?\t?\t?\t?\t?\t%s\n", q.Path, state)

@@ -30,11 +30,16 @@ function rate(path, name) {
 async function refresh() {
 	const options = () => ({ cache: "no-store", signal: AbortSignal.timeout(10000) });
 	const [ready, response] = await Promise.all([fetch("readyz", options()), fetch("api/v1/queues", options())]);
-	const why = await ready.text(), queues = (await response.json()).queues || [];
+	const why = await ready.text(), answer = await response.json(), queues = answer.queues || [];
 	samples.push({ at: Date.now(), queues });
 	while (samples[0].at < Date.now() - 10000) samples.shift();
 
-	if (ready.ok) setStatus("taken", "good", "Accepting messages.", "");
+	const warnings = (answer.warnings || []).join("; ");
+	const down = queues.filter(q => q.no_quorum), degraded = queues.filter(q => (q.current_replicas || 0) < q.replicas);
+	if (down.length) setStatus("taken", "bad", `No quorum for ${down.map(q => q.path).join(", ")}.`, warnings);
+	else if (ready.ok && degraded.length) setStatus("taken", "warn", `Replicas of ${degraded.map(q => q.path).join(", ")} are not current.`, warnings);
+	else if (ready.ok && warnings) setStatus("taken", "warn", "Accepting messages, but the cluster needs attention.", warnings);
+	else if (ready.ok) setStatus("taken", "good", "Accepting messages.", "");
 	else setStatus("taken", "bad", "Refusing messages.", why);
 	const waits = q => q.messages - q.unsettled - q.dead;
 	const unconsumed = queues.filter(q => waits(q) > 0 && q.consumers === 0), dead = queues.filter(q => q.dead > 0);
@@ -46,7 +51,7 @@ async function refresh() {
 	else if (failing.length) setStatus("processed", "warn", `Consumers are returning messages to ${failing.map(q => q.path).join(", ")}.`, `${count(failing.reduce((n, q) => n + q.delayed, 0))} waiting to be tried again.`);
 	else if (old) setStatus("processed", "warn", `A message has been in ${old.path} for ${age(old.oldest_age_seconds)}.`, "Are its consumers slow or hung?");
 	else setStatus("processed", "good", queues.some(q => q.messages > 0) ? "Processing messages." : "Everything is processed.", "");
-	document.title = (ready.ok ? "" : "! ") + "weida broker";
+	document.title = (ready.ok && !down.length ? "" : "! ") + "weida broker";
 
 	const row = (tag, cells) => {
 		const tr = make("tr", "");
@@ -55,7 +60,7 @@ async function refresh() {
 	};
 	$("queues").replaceChildren(
 		row("th", [["Queue"], ["Waiting", 1], ["Oldest", 1], ["Unsettled", 1], ["Consumers", 1], ["Received/s", 1], ["Processed/s", 1], ["Requeued", 1], ["Dead letters", 1], ["Refused", 1], ["Size", 1]]),
-		...queues.map(q => row("td", [[q.path + (q.state ? `, ${q.state}` : "") + (q.store_error ? `: ${q.store_error}` : "")], [count(waits(q)), 1], [q.messages ? age(q.oldest_age_seconds || 0) : "", 1], [count(q.unsettled), 1], [count(q.consumers), 1],
+		...queues.map(q => row("td", [[q.path + (q.state ? `, ${q.state}` : "") + (q.replicas && !q.no_quorum ? `, ${q.current_replicas || 0} of ${q.replicas} replicas current` : "") + (q.store_error ? `: ${q.store_error}` : "")], [count(waits(q)), 1], [q.messages ? age(q.oldest_age_seconds || 0) : "", 1], [count(q.unsettled), 1], [count(q.consumers), 1],
 			[count(rate(q.path, "admitted")), 1], [count(rate(q.path, "settled")), 1], [count(q.requeued), 1], [count(q.dead_lettered), 1], [count(q.refused), 1], [size(q.bytes), 1]]
 			.map(([text, n]) => [n && q.unknown ? "?" : text, n]))));
 	$("hint").textContent = "To see messages: weida queue peek QUEUE";
