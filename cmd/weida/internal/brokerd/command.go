@@ -36,9 +36,9 @@ func newRun() *cobra.Command {
 		Use:   "run",
 		Short: "Run the broker in the foreground",
 		Long: "Runs the broker, and prints the addresses of its queues once it is ready.\n\n" +
-			"After SIGTERM or an interrupt, it rejects new messages and gives consumers shutdown_timeout to " +
-			"settle theirs. A second signal exits at once, and loses nothing that is on disk. SIGHUP reloads " +
-			"the configuration.",
+			"SIGTERM or SIGINT starts a graceful shutdown: the broker rejects new messages, and waits up to " +
+			"shutdown_timeout for consumers to acknowledge theirs. A second signal stops it immediately, without " +
+			"losing messages that are on disk. SIGHUP reloads the configuration.",
 		Example: "  weida broker run --queue /logs --anybody\n  weida broker run --config broker.toml",
 	}
 	source := configuration().Source(cmd)

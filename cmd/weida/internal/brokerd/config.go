@@ -125,17 +125,18 @@ func (c *Config) Declare(s *setting.Set) {
 	s.Program, s.Prefix, s.Reload, s.RulesPage = "weida broker", "WEIDA_", "SIGHUP", "configuration.md"
 	c.Broker.declare(s.Section("broker", "The broker's data directory, addresses and limits."))
 
-	trust := s.Section("trust", "Who can connect over the network: one of these must be set.")
-	trust.Texts("peers", &c.Trust.Peers, nil, "Named clients. "+peers.Help+" With rights, the queues' publish and "+
-		"consume settings do not apply to the client.").Reloads()
+	trust := s.Section("trust", "Client authentication for network connections. Set at least one of these keys.")
+	trust.Texts("peers", &c.Trust.Peers, nil, "Named clients. "+peers.Help+" If an entry has rights, they replace "+
+		"the queues' publish and consume lists for that client.").Reloads()
 	trust.Texts("clients", &c.Trust.Clients, nil,
-		"Client fingerprints, as shown by `weida identity`, by `weida token` and in weir's log.").Reloads()
-	trust.Text("ca_file", &c.Trust.CAFile, "", "PEM file of the CAs that sign client certificates. The common name "+
-		"is the client's name.").Reloads()
+		"Fingerprints of the authorized clients. `weida identity`, `weida token` and weir's log output show a "+
+			"client's fingerprint.").Reloads()
+	trust.Text("ca_file", &c.Trust.CAFile, "", "PEM file of the CAs that sign client certificates, for mutual TLS "+
+		"(mTLS). A certificate's common name becomes the client's name.").Reloads()
 	trust.Bool("anybody", &c.Trust.Anybody, "Allow any client that can reach the address.").
 		Short("anybody", "").Example("true")
 
-	c.Web.declare(s.Section("web", "The same queues over HTTPS, for browsers and where UDP is blocked: "+
+	c.Web.declare(s.Section("web", "Serves the queues over HTTPS, for browsers and for networks that block UDP. See "+
 		"docs/weida-web.md."))
 
 	setting.Tables(s, "queue", "One table for each queue.", &c.Queues)
@@ -143,8 +144,8 @@ func (c *Config) Declare(s *setting.Set) {
 		&c.Connectors)
 
 	c.Cluster.declare(s.Section("cluster",
-		"Queues on several machines: docs/cluster.md. Create them with `weida queue create` instead of "+
-			"[[queue]]. Requires a binary built with -tags cluster."))
+		"Replicates queues across machines for high availability. See docs/cluster.md. Requires the weida-cluster "+
+			"binary. Create queues with `weida queue create` instead of [[queue]]."))
 
 	more := func(flag, help string, list *[]string) {
 		s.Share(setting.Shared{
@@ -158,9 +159,10 @@ func (c *Config) Declare(s *setting.Set) {
 	more("queue", "Path of a queue in addition to those in the file.", &c.moreQueues)
 	more("allow", "Fingerprint of a client in addition to trust.clients.", &c.moreClients)
 
-	c.Admin.Declare(s.Section("admin", "Health, metrics and the state of the queues over HTTP. The socket also "+
-		"shows the messages."), "127.0.0.1:9186", "/metrics, /healthz, /readyz and /api/v1/queues")
-	c.Log.Declare(s.Section("log", "The broker's own log, on standard error."))
+	c.Admin.Declare(s.Section("admin", "The admin API: health checks, Prometheus metrics and queue status over "+
+		"HTTP. Message contents are available only on the Unix "+
+		"socket."), "127.0.0.1:9186", "/metrics, /healthz, /readyz and /api/v1/queues")
+	c.Log.Declare(s.Section("log", "The broker's log output, on standard error."))
 }
 
 func (b *Broker) declare(s *setting.Section) {
@@ -174,22 +176,24 @@ func (b *Broker) declare(s *setting.Section) {
 			"directory. none: no socket.")
 	s.Int("max_connections", &b.MaxConnections, 1024, "Maximum connections per listen address.").AtLeast(1)
 	s.Int("max_connections_per_peer", &b.MaxConnectionsPerPeer, 64, "Maximum connections per client key.").AtLeast(1)
-	s.Size("link_memory", &b.LinkMemory, 96<<20, "Memory for what all clients have sent and the broker has not yet "+
-		"stored. A message can take two thirds of it, or a quarter among a thousand connections.").AtLeast(4 << 20)
+	s.Size("link_memory", &b.LinkMemory, 96<<20, "Memory limit for messages that are received but not yet stored, "+
+		"shared by all clients. One message can use up to two thirds of it, or a quarter if there are a "+
+		"thousand connections.").AtLeast(4 << 20)
 	s.Time("idle_timeout", &b.IdleTimeout, 30*time.Second,
-		"A connection is closed if the peer is silent for this long.").AtLeast(time.Second)
-	s.Time("silence_timeout", &b.SilenceTimeout, 1250*time.Millisecond, "A consumer gets no new messages while it "+
-		"has not responded for this long and for six round trips.").AtLeast(time.Millisecond)
+		"Close a connection after the peer has not responded for this long.").AtLeast(time.Second)
+	s.Time("silence_timeout", &b.SilenceTimeout, 1250*time.Millisecond, "Pause deliveries to a consumer that has "+
+		"not responded for this long, or for six round trips if that is longer.").AtLeast(time.Millisecond)
 	s.Time("handshake_timeout", &b.HandshakeTimeout, 20*time.Second,
 		"Time limit for a client's QUIC handshake.").AtLeast(time.Second)
-	s.Bool("wait_for_queues", &b.WaitForQueues, "Let the consumer of a queue that does not exist wait for it, "+
-		"instead of getting an error.")
+	s.Bool("wait_for_queues", &b.WaitForQueues, "If a consumer subscribes to a queue that does not exist, let it "+
+		"wait instead of returning an error.")
 	s.Time("hello_timeout", &b.HelloTimeout, 10*time.Second, "Time limit for a client's first frame after the "+
 		"handshake. It is extended to ten round trips if that is longer.").AtLeast(time.Second)
-	s.Size("min_free_bytes", &b.MinFreeBytes, 64<<20, "Messages are rejected while the file system has "+
-		"less free space. 0: no limit.")
+	s.Size("min_free_bytes", &b.MinFreeBytes, 64<<20, "Reject messages while the file system has less than this "+
+		"much free space. 0: no limit.")
 	s.Time("shutdown_timeout", &b.ShutdownTimeout, 10*time.Second,
-		"How long shutdown waits for messages that consumers are processing.").AtLeast(time.Millisecond)
+		"How long a graceful shutdown waits for consumers and connectors to finish their "+
+			"messages.").AtLeast(time.Millisecond)
 }
 
 // limits returns the limits of each client's link.
@@ -203,14 +207,15 @@ func (b *Broker) limits() weida.Limits {
 func (c *Cluster) declare(s *setting.Section) {
 	s.Text("name", &c.Name, "",
 		"Name of the cluster, like \"orders\". Empty: the broker is standalone.")
-	s.Text("node", &c.Node, "", "Name of this node, like \"n1\". Never reuse it for another machine.")
+	s.Text("node", &c.Node, "", "Unique name of this node, like \"n1\". A replacement machine can reuse the name "+
+		"once the old machine is permanently stopped.")
 	s.Text("listen", &c.Listen, "", "host:port at which the other nodes reach this one, over TCP and UDP, like "+
 		"\"10.0.0.1:7444\".")
 	s.Texts("seeds", &c.Seeds, nil, "The listen addresses of all nodes.")
 	s.Texts("peers", &c.Peers, nil, "The fingerprints of all nodes, at least three, as printed by `weida identity`.")
 	s.Size("max_store", &c.MaxStore, 0,
-		"Disk space for the logs of the queues. Keep it below the disk's capacity. 0: three quarters of the free "+
-			"space at startup.")
+		"Disk space for this node's replicas. Each reserves 4 times its queue's max_bytes, plus 64 MiB. Keep it "+
+			"below the disk's capacity. 0: three quarters of the free space at startup.")
 }
 
 // checkCluster validates the [cluster] section and reports settings that conflict with it.
@@ -256,37 +261,39 @@ func (c *Cluster) peers() ([]weida.Fingerprint, error) {
 
 // Declare declares the settings of a queue.
 func (q *Queue) Declare(s *setting.Section) {
-	s.Text("path", &q.Path, "", "Path by which programs reach the queue. It begins with a slash.").Example(`"/logs"`)
+	s.Text("path", &q.Path, "", "Name of the queue in client addresses. It must begin with a "+
+		"slash.").Example(`"/logs"`)
 	s.Choice("durability", &q.Durability,
-		"What a confirmed message survives: flushed, a power cut; written, a process crash; memory, "+
-			"neither.", Flushed, Written, Memory)
+		"With flushed, a confirmed message survives a power failure (fsync). With written, it survives a process "+
+			"crash. With memory, it survives neither.", Flushed, Written, Memory)
 	s.Size("max_bytes", &q.MaxBytes, 0,
-		"Maximum size of the queue, counting labels and 256 extra bytes per message. When it is full, "+
-			"requests are rejected and one-way messages wait. 0: only disk space limits it, or 64 MiB for a "+
-			"queue in memory.")
-	s.Int("max_unsettled", &q.MaxUnsettled, 0, "Maximum unsettled messages per subscription. 0: 256, or 16384 for "+
-		"a weir that is a hub.").Formerly(256).AtLeast(0)
-	s.Int("max_attempts", &q.MaxAttempts, 0, "Deliveries after which a message goes to dead_letter. 0: no "+
+		"Maximum size of the queue, including metadata and 256 bytes of overhead per message. A full queue rejects "+
+			"requests and applies backpressure to one-way messages. 0: limited only by disk space, or 64 MiB for an "+
+			"in-memory queue.")
+	s.Int("max_unsettled", &q.MaxUnsettled, 0, "Maximum unacknowledged (unsettled) messages per subscription, also "+
+		"called the prefetch limit. 0: 256, or 16384 for a weir hub.").Formerly(256).AtLeast(0)
+	s.Int("max_attempts", &q.MaxAttempts, 0, "Failed deliveries after which a message moves to dead_letter. 0: no "+
 		"limit.").AtLeast(0)
-	s.Text("dead_letter", &q.DeadLetter, "", "Path of another queue, for messages that failed max_attempts times.")
-	s.Time("retry_delay", &q.RetryDelay, time.Second, "How long a message waits after its first failed delivery. "+
-		"The wait doubles with each further failure.").AtLeast(time.Millisecond)
-	s.Time("max_retry_delay", &q.MaxRetryDelay, time.Minute, "The wait stops doubling at this length.").
+	s.Text("dead_letter", &q.DeadLetter, "", "Path of the dead-letter queue (DLQ), which receives messages that "+
+		"have failed max_attempts times.")
+	s.Time("retry_delay", &q.RetryDelay, time.Second, "Delay before a failed message is redelivered. It doubles "+
+		"after each further failure (exponential backoff).").AtLeast(time.Millisecond)
+	s.Time("max_retry_delay", &q.MaxRetryDelay, time.Minute, "Maximum delay before a failed message is redelivered.").
 		AtLeast(time.Millisecond)
-	s.Time("settle_timeout", &q.SettleTimeout, 0, "How long a consumer may work on one message before the queue "+
-		"takes it back. 0: no limit.")
+	s.Time("settle_timeout", &q.SettleTimeout, 0, "Acknowledgement timeout: how long a consumer may process one "+
+		"message before it is requeued. 0: no limit.")
 	s.Int("known_ids", &q.KnownIDs, broker.DefaultWindow,
-		"How many message ids the broker remembers to detect duplicates. -1: none.").
+		"Size of the deduplication window, in message ids. -1: no deduplication.").
 		AtLeast(-1)
 	s.Texts("publish", &q.Publish, nil,
-		"Who can publish: key fingerprints (`sha256:…`) or local login names (`alice`). Empty: any client that "+
-			"can connect. SIGHUP applies a change of this key and of consume.")
+		"Clients that are authorized to publish: key fingerprints (`sha256:…`) or local login names (`alice`). "+
+			"Empty: any client that can connect. SIGHUP reloads publish and consume.")
 	s.Texts("consume", &q.Consume, nil,
-		"Who can consume, in the same format; \"*\" stands for any client that can connect. Empty: only programs "+
-			"that use the broker's Unix socket, or any client if trust.anybody is set.")
+		"Clients that are authorized to consume, in the format of publish. \"*\" authorizes any client that can "+
+			"connect. Empty: only clients on the broker's Unix socket, or any client if trust.anybody is set.")
 	s.Size("max_disk_bytes", &q.MaxDiskBytes, 0,
-		"Disk space for the queue's log, at least 6 times max_bytes. 0: 6 times max_bytes plus 128 MiB, "+
-			"or the whole disk without max_bytes.")
+		"Disk space for the queue's write-ahead log (WAL), at least 6 times max_bytes. 0: 6 times max_bytes plus "+
+			"128 MiB, or the whole disk if max_bytes is not set.")
 }
 
 // Check fills in derived defaults and validates the configuration.

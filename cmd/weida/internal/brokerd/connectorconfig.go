@@ -23,27 +23,32 @@ type Connector struct {
 
 // Declare declares the settings of a connector.
 func (c *Connector) Declare(s *setting.Section) {
-	s.Text("name", &c.Name, "", "Up to 64 letters, digits, - and _. A server tracks the connector's position under "+
-		"this name, so brokers that share a server need different ones.")
-	s.Text("queue", &c.Queue, "", "Path of the queue. Its publish and consume do not apply to the connector.")
-	s.Text("from", &c.From, "", "Address to receive messages from, like mqtt://HOST/TOPIC.").Address()
-	s.Text("to", &c.To, "", "Address to send the queue's messages to, instead of from.").Address()
-	s.Bool("listen", &c.Listen, "Listen at the address instead of dialling it. Only for zmq and nng.")
-	s.Bool("lossy", &c.Lossy, "Accept that messages can be lost. It is required where nothing acknowledges them.")
-	s.Choice("convert", &c.Convert, "What is kept of a message: labels, also its id, topic and content type; "+
-		"body, only that; topic-frame, also its topic, as the first of two ZeroMQ frames.",
+	s.Text("name", &c.Name, "", "Name of the connector: up to 64 letters, digits, - and _. The server tracks the "+
+		"connector's position under this name, so brokers that share a server must use different names.")
+	s.Text("queue", &c.Queue, "", "Path of the queue. The queue's publish and consume lists do not restrict the "+
+		"connector.")
+	s.Text("from", &c.From, "", "Address to receive messages from, like mqtt://HOST/TOPIC. For failover, separate "+
+		"several hosts with commas.").Address()
+	s.Text("to", &c.To, "", "Address to send the queue's messages to. Set either from or to.").Address()
+	s.Bool("listen", &c.Listen, "Listen on the address instead of connecting to it. Only for zmq and nng.")
+	s.Bool("lossy", &c.Lossy, "Accept that messages can be lost. Required for protocols without acknowledgements, "+
+		"and to feed an in-memory queue.")
+	s.Choice("convert", &c.Convert, "Which parts of a message are forwarded. labels forwards the body, id, topic "+
+		"and content type. body forwards only the body. topic-frame uses two ZeroMQ frames, the topic and the "+
+		"body.",
 		connectors.ConvertLabels, connectors.ConvertBody, connectors.ConvertTopicFrame)
-	s.Bytes("max_message_bytes", &c.MaxMessageBytes, 0, "Largest body to pass on. 0: no limit, but from zmq and "+
-		"nng 1MiB or half of the queue's max_bytes, whichever is less.")
-	s.Int("max_in_flight", &c.MaxInFlight, 0, "Messages that are passed on at a time. 0: 256, but 16 for each "+
-		"peer of zmq and nng.").Between(0, connectors.MaxInFlight)
-	s.Int("max_connections", &c.MaxConnections, 0, "Peers of a listening connector. 0: 64.").
+	s.Bytes("max_message_bytes", &c.MaxMessageBytes, 0, "Maximum size of a message body. 0: no limit, except that "+
+		"messages from zmq and nng are limited to 1MiB or half of the queue's max_bytes, whichever is less.")
+	s.Int("max_in_flight", &c.MaxInFlight, 0, "Maximum messages that are forwarded concurrently. 0: 256, or 16 per "+
+		"peer for zmq and nng. It does not limit how many messages a push socket can "+
+		"lose.").Between(0, connectors.MaxInFlight)
+	s.Int("max_connections", &c.MaxConnections, 0, "Maximum connections to a listening connector. 0: 64.").
 		Between(0, connectors.MaxConnections)
 	s.Text("password_file", &c.PasswordFile, "", "File with the password of the user in the address.").NamesSecret()
-	s.Text("sasl", &c.Login.SASL, "", "How to log in to Kafka: plain, scram-sha-256 or scram-sha-512. Empty: plain.")
+	s.Text("sasl", &c.Login.SASL, "", "SASL mechanism for Kafka: plain, scram-sha-256 or scram-sha-512. Empty: plain.")
 	s.Text("ca_file", &c.CAFile, "", "PEM file of the CAs to trust instead of the system's.")
-	s.Text("cert_file", &c.CertFile, "", "PEM file of a client certificate.")
-	s.Text("key_file", &c.KeyFile, "", "PEM file of its key.").NamesSecret()
+	s.Text("cert_file", &c.CertFile, "", "PEM file of the client certificate, for mutual TLS (mTLS).")
+	s.Text("key_file", &c.KeyFile, "", "PEM file of the client certificate's private key.").NamesSecret()
 }
 
 // readLogin reads the connector's files.

@@ -22,13 +22,13 @@ type Web struct {
 func (w *Web) declare(s *setting.Section) {
 	s.Texts("listen", &w.Listen, nil, "TCP addresses for HTTPS, like \"0.0.0.0:443\".").
 		Short("web-listen", "")
-	s.Texts("listen_plain", &w.ListenPlain, nil, "TCP addresses for plain HTTP, behind a proxy that provides HTTPS. "+
-		"Browsers' tokens and messages are not encrypted on this hop.")
-	s.Texts("origins", &w.Origins, nil, "The pages that can connect, like \"https://app.example.com\"; \"*\" stands "+
-		"for all. Empty: no browser.")
+	s.Texts("listen_plain", &w.ListenPlain, nil, "TCP addresses for plain HTTP, behind a reverse proxy that "+
+		"terminates TLS. Browser tokens and messages are not encrypted between the proxy and the broker.")
+	s.Texts("origins", &w.Origins, nil, "Web origins that are allowed to connect, like \"https://app.example.com\". "+
+		"\"*\" allows all origins. Empty: browsers cannot connect.")
 	s.Text("cert_file", &w.CertFile, "", "PEM file of the certificate chain for HTTPS, which browsers must trust. "+
 		"It is read again when it changes. Empty: the broker's own certificate.")
-	s.Text("key_file", &w.KeyFile, "", "PEM file of its private key, with mode 0600.")
+	s.Text("key_file", &w.KeyFile, "", "PEM file of the certificate's private key, with mode 0600.")
 	s.Bool("webtransport", &w.WebTransport, "Also serve WebTransport on the UDP ports of listen, which must differ "+
 		"from those of broker.listen.")
 }

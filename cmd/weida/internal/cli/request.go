@@ -33,7 +33,7 @@ func newRequest() *cobra.Command {
 			"--framing raw < question > answer",
 		Args: cobra.ExactArgs(1),
 	}
-	o.dialFlags.register(cmd, "how long a request waits for a link and for its reply; 0 means no limit")
+	o.dialFlags.register(cmd, "timeout for connecting and for each reply; 0 means no limit")
 	o.frames.register(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.data, "data", "", "send this as the only request instead of reading standard input")

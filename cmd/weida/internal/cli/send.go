@@ -41,18 +41,21 @@ func newSend() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send ADDRESS",
 		Short: "Send each message from standard input",
-		Long: "Sends each message from standard input, in order. If the link is lost, it waits and resends those " +
-			"that definitely did not arrive. Those with an unknown outcome are reported at the end.\n\n" +
-			"The exit status is 0 only if every message reached the receiver's transport, and was accepted if " +
-			"the receiver reports that, as weida serve and queues do. A receiver that sends no report " +
-			"within --linger, because it cannot or is stalled, may refuse small messages unnoticed, and lose " +
-			"unread ones when this command exits. With --confirm, the status is 0 only if each one was answered.",
+		Long: "Sends each message from standard input, in order. If the connection is lost, the command reconnects " +
+			"and resends the messages that definitely did not arrive. At the end, it reports messages whose outcome " +
+			"is unknown.\n\n" +
+			"The exit status is 0 only if every message reached the receiver's transport. If the receiver reports " +
+			"acceptance, as weida serve and queues do, every message must also be accepted. With --confirm, every " +
+			"message must get a reply.\n\n" +
+			"A receiver may send no report within --linger, because it is stalled or does not support reports. The " +
+			"command then cannot detect that small messages were rejected, and unread messages can be lost when it " +
+			"exits.",
 		Example: "  printf 'hello\\nworld\\n' | weida send weida://sha256:9f86…@host:7443/logs\n" +
 			"  tail -f app.log | weida send --confirm --repeat \"$ADDRESS\"\n" +
 			"  weida send --framing raw \"$ADDRESS\" < backup.tar",
 		Args: cobra.ExactArgs(1),
 	}
-	o.dialFlags.register(cmd, "how long a message waits for a link, and with --confirm for its reply; 0 means no limit")
+	o.dialFlags.register(cmd, "timeout for connecting and, with --confirm, for each reply; 0 means no limit")
 	o.frames.register(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.topic, "topic", "", "topic of all messages")

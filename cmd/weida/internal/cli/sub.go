@@ -33,12 +33,13 @@ func newSub() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "sub ADDRESS...",
 		Short: "Subscribe to a publisher or a broker's queue and print the messages",
-		Long: "Prints the messages of a publisher. Those published while the link is down are missed, and the " +
-			"number that weida serve --pub dropped is printed on standard error. In a filter, * matches one " +
-			"dot-separated segment, and a final # any number of them.\n\n" +
-			"With --queue, each message is settled, which removes it from the queue, once it is printed.\n\n" +
-			"Given several addresses, as arguments or separated by commas, it uses the first that answers, and " +
-			"the others when that one fails.",
+		Long: "Subscribes to a publisher and prints its messages. Messages that are published while the connection " +
+			"is down are missed. If weida serve --pub drops messages, their number is printed on standard error. In " +
+			"a filter, * matches one dot-separated segment, and a final # matches any number of segments.\n\n" +
+			"With --queue, the command consumes from a queue. It acknowledges each message after printing it, which " +
+			"removes the message from the queue.\n\n" +
+			"For failover, give several addresses, as arguments or separated by commas. The command uses the first " +
+			"address that responds.",
 		Example: "  weida sub weida://sha256:9f86…@host:7443/prices\n  weida sub \"$ADDRESS\" --filter 'eur.*' " +
 			"--filter 'usd.#' --topics\n  weida sub \"$ADDRESS\" --count 10 --json\n  weida sub \"$ADDRESS\" " +
 			"--queue > taken",
@@ -50,7 +51,7 @@ func newSub() *cobra.Command {
 	f.StringArrayVar(&o.filters, "filter", []string{""}, "topic filter (repeatable; all topics if omitted)")
 	f.IntVar(&o.count, "count", 0, "exit after this many messages; 0 means no limit")
 	f.BoolVar(&o.asJSON, "json", false, "print each message as JSON, with the payload in base64")
-	f.BoolVar(&o.queue, "queue", false, "consume and settle messages from a broker's queue")
+	f.BoolVar(&o.queue, "queue", false, "consume and acknowledge messages from a broker's queue")
 	f.BoolVar(&o.topics, "topics", false, "print the topic and a tab before each message")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.count < 0 {

@@ -18,8 +18,9 @@ func newToken() *cobra.Command {
 	return &cobra.Command{
 		Use:   "token FILE",
 		Short: "Print the fingerprint of a browser's token, creating it on first use",
-		Long: "A browser cannot prove a key, so it presents a token: the secret in FILE. The fingerprint is not " +
-			"secret, and is used like a key's: in --allow, and in a broker's trust.clients, publish and consume.",
+		Long: "Prints the fingerprint of the secret token in FILE, and creates the token if necessary. Browsers " +
+			"authenticate with a token instead of a key. The fingerprint is not secret. Use it like a key's " +
+			"fingerprint: in --allow, and in a broker's trust.clients, publish and consume.",
 		Example: "  weida broker run --queue /orders --web-listen :443 --allow \"$(weida token dashboard.token)\"",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -28,8 +28,8 @@ func newConnectorCreate() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Feed a queue from another messaging system, or drain it into one",
 		Long: "Creates a connector, and waits until it is connected. An address begins with mqtt://, amqp://, " +
-			"amqp1://, nats://, kafka://, zmq:// or nng://; see docs/connectors.md. The files are read once, and " +
-			"stored on the nodes' disks.",
+			"amqp1://, nats://, kafka://, zmq:// or nng://; see docs/connectors.md. Password and certificate files " +
+			"are read once, and their contents are stored on the nodes' disks.",
 		Example: "  weida connector create sensors --queue /sensors --from mqtt://10.0.0.9/sensors/#\n" +
 			"  weida connector create archive --queue /orders --to kafka://10.0.0.8/orders",
 		Args: cobra.ExactArgs(1),
@@ -39,23 +39,24 @@ func newConnectorCreate() *cobra.Command {
 	cmd.Flags().StringVar(&spec.From, "from", "", "address to receive messages from")
 	cmd.Flags().StringVar(&spec.To, "to", "", "address to send the queue's messages to")
 	cmd.Flags().BoolVar(&spec.Listen, "listen", false, "zmq, nng: listen at the address, on the queue's owner")
-	cmd.Flags().BoolVar(&spec.Lossy, "lossy", false, "accept a protocol that has no acknowledgements")
-	cmd.Flags().StringVar(&spec.Convert, "convert", "", "what is kept of a message: labels, body or topic-frame "+
+	cmd.Flags().BoolVar(&spec.Lossy, "lossy", false, "accept message loss with a protocol that has no "+
+		"acknowledgements")
+	cmd.Flags().StringVar(&spec.Convert, "convert", "", "parts of a message to forward: labels, body or topic-frame "+
 		"(default labels)")
-	maxBytes := cmd.Flags().String("max-message-bytes", "", "largest body to pass on, like 4MiB (default no limit, "+
-		"but 1MiB from zmq and nng)")
-	cmd.Flags().IntVar(&spec.MaxInFlight, "max-in-flight", 0, "messages that are passed on at a time (default 256, "+
-		"but 16 for each peer of zmq and nng)")
-	cmd.Flags().IntVar(&spec.MaxConnections, "max-connections", 0, "with --listen: limit of peers (default 64)")
+	maxBytes := cmd.Flags().String("max-message-bytes", "", "maximum body size, like 4MiB (default no limit, or "+
+		"1MiB from zmq and nng)")
+	cmd.Flags().IntVar(&spec.MaxInFlight, "max-in-flight", 0, "maximum messages forwarded concurrently (default "+
+		"256, or 16 per peer for zmq and nng)")
+	cmd.Flags().IntVar(&spec.MaxConnections, "max-connections", 0, "with --listen: maximum connections (default 64)")
 	login := &spec.Login
-	cmd.Flags().StringVar(&login.SASL, "sasl", "", "how to log in to Kafka: plain, scram-sha-256 or scram-sha-512 "+
+	cmd.Flags().StringVar(&login.SASL, "sasl", "", "SASL mechanism for Kafka: plain, scram-sha-256 or scram-sha-512 "+
 		"(default plain)")
 	files := map[string]*string{
 		"password-file": &login.Password, "ca-file": &login.CA, "cert-file": &login.Cert, "key-file": &login.Key,
 	}
 	cmd.Flags().String("password-file", "", "file with the password of the user in the address")
 	cmd.Flags().String("ca-file", "", "certificate authorities to trust instead of the system's, PEM")
-	cmd.Flags().String("cert-file", "", "client certificate, PEM")
+	cmd.Flags().String("cert-file", "", "client certificate for mutual TLS (mTLS), PEM")
 	cmd.Flags().String("key-file", "", "key of the client certificate, PEM")
 	wait := cmd.Flags().Duration("wait", 30*time.Second, "how long to wait until it is connected; 0: do not wait")
 	withClient(cmd, func(client *brokerapi.Client, args []string) error {

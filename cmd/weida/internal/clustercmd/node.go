@@ -103,8 +103,8 @@ func newBackup() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
 		Short: "Back up all queues to a directory, one file per queue",
-		Long: "Writes each queue's settings, current messages and known ids to a separate file. The queues stay " +
-			"available during the backup.",
+		Long: "Writes each queue's settings, messages and deduplication ids to a separate file in DIR. The queues " +
+			"stay available during the backup.",
 		Args: cobra.ExactArgs(1),
 	}
 	withClient(cmd, func(client *brokerapi.Client, args []string) error {

@@ -48,15 +48,15 @@ func requestByName(cmd *cobra.Command, method, path string) *cobra.Command {
 // specFlags registers the flags for a queue's spec.
 func specFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.Int("replicas", 0, "machines that keep each message, 3 or 5 (default 3)")
+	f.Int("replicas", 0, "replication factor: 3 survives one node failure, 5 survives two (default 3)")
 	f.String("max-bytes", "", "maximum size of the queue, like 64MB (default 64MiB)")
-	f.Int("max-unsettled", 0, "maximum unsettled messages per subscription (default 256, or 16384 for a hub)")
-	f.Int("max-attempts", 0, "deliveries after which a message goes to --dead-letter; 0: no limit")
-	f.String("dead-letter", "", "path of another queue, for messages that failed --max-attempts times")
-	f.String("retry-delay", "", "how long a message waits after its first failed delivery (default 1s)")
-	f.String("max-retry-delay", "", "the length at which that wait stops doubling (default 1m)")
-	f.String("settle-timeout", "", "how long a consumer may work on one message, like 5m; 0: no limit")
-	f.Int("known-ids", 0, "message ids remembered to detect duplicates; -1: none (default 65536)")
+	f.Int("max-unsettled", 0, "maximum unacknowledged messages per subscription (default 256, or 16384 for a hub)")
+	f.Int("max-attempts", 0, "failed deliveries after which a message moves to --dead-letter; 0: no limit")
+	f.String("dead-letter", "", "path of the dead-letter queue (DLQ), for messages that failed --max-attempts times")
+	f.String("retry-delay", "", "delay before the first redelivery, with exponential backoff after it (default 1s)")
+	f.String("max-retry-delay", "", "maximum delay before a redelivery (default 1m)")
+	f.String("settle-timeout", "", "acknowledgement timeout for one message, like 5m; 0: no limit")
+	f.Int("known-ids", 0, "size of the deduplication window, in ids; -1: disabled (default 65536)")
 	f.StringSlice("publish", nil, "fingerprints and users that can publish; none: any client that can connect")
 	f.StringSlice(
 		"consume",
@@ -103,9 +103,11 @@ func AddTo(queue *cobra.Command) { queue.AddCommand(newCreate(), newSet(), newDe
 
 func newCreate() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "create QUEUE",
-		Short:   "Create a queue in a cluster",
-		Long:    "Creates a queue, waits until it is ready, and prints its addresses.",
+		Use:   "create QUEUE",
+		Short: "Create a queue in a cluster",
+		Long: "Creates a queue, waits until it is ready, and prints its addresses. With the default of three " +
+			"replicas, the queue survives the failure of one node, however large the cluster is. To survive two, " +
+			"use five nodes and --replicas 5. The command fails if the queue does not fit into cluster.max_store.",
 		Example: "  weida queue create /orders\n  weida queue create /orders --max-attempts 5 --dead-letter /dead",
 		Args:    cobra.ExactArgs(1),
 	}

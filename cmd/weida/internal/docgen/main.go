@@ -28,6 +28,6 @@ func main() {
 
 func commands() string {
 	return reference.Commands(cli.New(), "Commands of weida", "\n`weida cluster`, `weida node`, and `create`, `set` "+
-		"and `delete` for queues and connectors manage\n[a cluster](cluster.md), and need a binary built with "+
-		"`-tags cluster`.\n")
+		"and `delete` for queues and connectors manage\n[a cluster](cluster.md), and need the `weida-cluster` "+
+		"binary.\n")
 }

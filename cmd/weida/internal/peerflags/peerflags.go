@@ -124,10 +124,10 @@ func (s *Server) Register(fs *pflag.FlagSet) {
 		"client fingerprint to allow (repeatable; without --allow or --allow-ca, any client can connect)")
 	fs.StringVar(&s.anchors, "allow-ca", "", "PEM file of the CAs that sign client certificates")
 	fs.StringArrayVar(&s.web.Origins, "origin", nil,
-		"with web://: a page that may connect, like https://app.example.com (repeatable)")
+		"with web://: an allowed web origin, like https://app.example.com (repeatable)")
 	fs.StringVar(&s.certFile, "cert-file", "",
 		"with web://: PEM file of the certificate chain for HTTPS, which browsers must trust; read once")
-	fs.StringVar(&s.keyFile, "key-file", "", "PEM file of its private key, with mode 0600")
+	fs.StringVar(&s.keyFile, "key-file", "", "PEM file of the certificate's private key, with mode 0600")
 	fs.BoolVar(&s.web.Plain, "plain", false, "with web://: serve plain HTTP, behind a proxy that provides HTTPS")
 }
 

@@ -137,8 +137,8 @@ func newTail() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "tail QUEUE",
 		Short: "Show the newest messages in a queue, and optionally follow it",
-		Long: "Shows the newest messages in a queue without consuming them. With --follow, it keeps printing new " +
-			"messages until interrupted. A message that is settled before it can be fetched is not shown.",
+		Long: "Shows the newest messages in a queue without consuming them. With --follow, it prints new messages " +
+			"until interrupted. It misses messages that a consumer acknowledges before they can be fetched.",
 		Example: "  weida queue tail /logs -n 1\n  weida queue tail /logs --follow",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -17,14 +17,14 @@ func newRequeue() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "requeue QUEUE",
 		Short: "Move dead letters back to the queue that they came from",
-		Long: "Moves the messages that wait in QUEUE to the end of the queue whose dead_letter it is, or to the " +
-			"one that --to names. They keep their ids, and their attempts start again. If the command is " +
-			"interrupted, nothing is lost: run it again.",
+		Long: "Moves the waiting messages of the dead-letter queue (DLQ) QUEUE to the end of their original queue, " +
+			"or of the queue given by --to. The messages keep their ids, and their delivery attempts are reset. If " +
+			"the command is interrupted, no message is lost, and you can run it again.",
 		Example: "  weida queue requeue /dead\n  weida queue requeue /dead --to /orders --limit 1",
 		Args:    cobra.ExactArgs(1),
 	}
 	l.register(cmd)
-	to := cmd.Flags().String("to", "", "the queue that gets the messages")
+	to := cmd.Flags().String("to", "", "destination queue")
 	limit := cmd.Flags().IntP("limit", "n", 0, "move only this many of the oldest; 0 means all")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *limit < 0 {
@@ -78,8 +78,8 @@ func newPurge() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "purge QUEUE",
 		Short: "Delete the messages that wait in a queue",
-		Long: "Deletes the messages that wait in a queue. Those that a consumer has, and those that arrive " +
-			"meanwhile, stay. Without --yes, the command only says how many it would delete.",
+		Long: "Deletes the waiting messages of a queue. Messages that a consumer is processing, or that arrive " +
+			"during the purge, are kept. Without --yes, the command only reports how many messages it would delete.",
 		Example: "  weida queue purge /dead --yes",
 		Args:    cobra.ExactArgs(1),
 	}
