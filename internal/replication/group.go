@@ -21,6 +21,8 @@ type Survey struct {
 	Nodes map[string]Report // by name
 	// Quorum is the number of nodes that the cluster needs to create queues and change its members.
 	Quorum int
+	// Incomplete means that a node is connected, but did not answer in time.
+	Incomplete bool
 }
 
 // Report is what a node says about itself.

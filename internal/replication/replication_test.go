@@ -87,3 +87,13 @@ func TestNodesMayNotCostTheClusterItsMajority(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestASlowAnswerIsNoFinalRefusal(t *testing.T) {
+	s := survey("abc", "aa7", "ba7")
+	for _, incomplete := range []bool{false, true} {
+		state := State{Settings: s.Group("q", 3, s), Incomplete: incomplete}
+		if temporary, err := state.CheckLeave("b"); err == nil || temporary != incomplete {
+			t.Errorf("incomplete is %v: got %v, %v", incomplete, temporary, err)
+		}
+	}
+}

@@ -12,10 +12,11 @@ var ErrNotMember = errors.New("it is not a member of the cluster")
 
 // State is the state of a cluster, as one node sees it.
 type State struct {
-	Settings Group            // the log that has the definitions and owners of the queues
-	Queues   map[string]Group // by path; a queue whose log is not created yet is absent
-	Nodes    map[string]Node  // by name
-	Quorum   int              // as in Survey
+	Settings   Group            // the log that has the definitions and owners of the queues
+	Queues     map[string]Group // by path; a queue whose log is not created yet is absent
+	Nodes      map[string]Node  // by name
+	Quorum     int              // as in Survey
+	Incomplete bool             // as in Survey
 }
 
 // Node is the state of a node.
@@ -68,7 +69,7 @@ func (s State) CheckCurrent(degraded bool) error {
 }
 
 // CheckLeave returns an error if a group would have no majority of current replicas without the given nodes.
-// temporary means that enough replicas are reachable, and have yet to elect a leader or catch up.
+// temporary means that an election, a replica that catches up or a slow node's answer may change the result.
 func (s State) CheckLeave(leaving ...string) (temporary bool, err error) {
 	for name, g := range s.Groups {
 		if g.survives(g.Current, leaving) {
@@ -77,11 +78,11 @@ func (s State) CheckLeave(leaving ...string) (temporary bool, err error) {
 		err = fmt.Errorf("%s would have %d of %d replicas current, which is no majority", name,
 			countExcept(g.Current, leaving), g.Wanted)
 		if !g.survives(g.Reachable, leaving) {
-			return false, err
+			return s.Incomplete, err
 		}
 	}
 	if left := countExcept(s.reachable(), leaving); left < s.Quorum {
-		return false, fmt.Errorf("the cluster would have %d reachable nodes, and needs %d", left, s.Quorum)
+		return s.Incomplete, fmt.Errorf("the cluster would have %d reachable nodes, and needs %d", left, s.Quorum)
 	}
 	return err != nil, err
 }

@@ -44,7 +44,7 @@ func lags(state replication.State) bool {
 }
 
 func (n *Node) stateOf(s, first replication.Survey) replication.State {
-	state := replication.State{Queues: map[string]replication.Group{}, Quorum: s.Quorum}
+	state := replication.State{Queues: map[string]replication.Group{}, Quorum: s.Quorum, Incomplete: s.Incomplete}
 	var placed []Queue
 	mostReplicas := defaultReplicas
 	for _, r := range n.Resources() {

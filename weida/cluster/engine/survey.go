@@ -19,7 +19,9 @@ const surveyTimeout = 2 * time.Second
 func (e *Engine) Survey(ctx context.Context) replication.Survey {
 	options := server.JSzOptions{Account: Account, Streams: true}
 	survey := replication.Survey{Nodes: map[string]replication.Report{}}
-	for name, info := range e.askAll(ctx, options) {
+	answers := e.askAll(ctx, options)
+	survey.Incomplete = len(answers) <= e.Server.NumRemotes()
+	for name, info := range answers {
 		if info.Disabled || info.Meta == nil {
 			continue
 		}
