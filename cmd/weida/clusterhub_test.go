@@ -49,6 +49,7 @@ func TestClusterCarriesRecordsToAHub(t *testing.T) {
 	})
 	// The segments show that the origins have crossed too.
 	names := func(text string) []string {
+		text = regexp.MustCompile(`"peer":"[^"]*"`).ReplaceAllString(text, "") // a key looks like a record id
 		return slices.Sorted(slices.Values(regexp.MustCompile(`sha256:\w+|seg_[\w-]+`).FindAllString(text, -1)))
 	}
 	if got, want := names(string(arrived)), names(acked); len(want) != 400 || !slices.Equal(got, want) {
