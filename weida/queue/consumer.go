@@ -124,11 +124,19 @@ func (c *Consumer) abandon(reason error) {
 // Close waits up to a second for the broker to read the acknowledgements, and disconnects. The queue takes
 // the other messages back. If the caller has left deliveries unanswered, the oldest counts as a failed
 // attempt; prefetched messages never do. Close is idempotent.
-func (c *Consumer) Close() error {
+func (c *Consumer) Close() error { return c.close((*subscription).close) }
+
+// Release is like Close, but no unanswered delivery counts as a failed attempt. Use it when the work stops
+// for a reason other than its messages, such as a shutdown.
+func (c *Consumer) Release() error {
+	return c.close(func(s *subscription) { s.subscriber.Release() })
+}
+
+func (c *Consumer) close(disconnect func(*subscription)) error {
 	return c.client.close(func() {
 		var closing sync.WaitGroup
 		for _, s := range c.subscriptions {
-			closing.Go(s.close)
+			closing.Go(func() { disconnect(s) })
 		}
 		closing.Wait()
 	})

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/testtier"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/queue"
 	"github.com/weir-agent/weir/weida/transport/simnet"
@@ -85,13 +86,18 @@ func TestCloseChargesOnlyAnUnansweredMessage(t *testing.T) {
 
 		c = r.consumer("/once", queue.ConsumerOptions{})
 		r.next(c)
+		r.must(c.Release())
+		r.wantQueue("/dead", 0, 0)
+
+		c = r.consumer("/once", queue.ConsumerOptions{})
+		r.next(c)
 		r.must(c.Close())
 		r.wantQueue("/dead", 1, 0)
 	})
 }
 
 func TestEveryMessageSurvivesOutages(t *testing.T) {
-	for _, credit := range []int{1, 3, 64} {
+	for _, credit := range testtier.Size([]int{3}, []int{1, 3, 64}) {
 		simulate(t, func(r *rig) {
 			const messages = 100
 			p := r.producer("/q")

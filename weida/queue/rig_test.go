@@ -70,7 +70,8 @@ func (r *rig) wantError(err, kind error, text string) {
 }
 
 func (r *rig) runtime() *weida.Runtime {
-	rt, err := weida.NewRuntime(weida.Options{DialFrom: r.network.Listen()})
+	limits := weida.Limits{KeepAlive: quiet} // frequent pings would make simulated time expensive
+	rt, err := weida.NewRuntime(weida.Options{DialFrom: r.network.Listen(), Limits: limits})
 	r.must(err)
 	r.Cleanup(func() { r.must(rt.Shutdown()) })
 	return rt

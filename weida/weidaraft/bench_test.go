@@ -23,7 +23,7 @@ const (
 	benchNodes   = 3
 	benchWriters = 100 // over all groups; each waits for its commit
 	benchBytes   = 256
-	benchRound   = time.Second
+	benchRound   = 2 * time.Second
 )
 
 // BenchmarkCommits compares this transport with Raft's TCP transport, on three nodes in one process with
