@@ -332,7 +332,7 @@ var edges = map[string][]string{
 		"github.com/twmb/franz-go/...", "golang.org/x/sync/errgroup", "internal/connectors/foreign",
 	},
 	"internal/connectors": {
-		"internal/connectors/...", "weida", "weida/broker", "weida/connector", "golang.org/x/sync/...",
+		"internal/connectors/...", "weida", "weida/queue", "weida/broker", "weida/connector", "golang.org/x/sync/...",
 	},
 	"internal/connectors/foreign": {},
 	"internal/connectors/socket":  {"weida/connector"},

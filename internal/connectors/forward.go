@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-agent/weir/internal/connectors/foreign"
-	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/connector"
+	"github.com/weir-agent/weir/weida/queue"
 )
 
 // forwarder sends a queue's messages on one connection, and decides which failures cost an attempt.
@@ -29,23 +29,19 @@ type forwarder struct {
 }
 
 // forward settles or returns a delivery. An error ends the connection.
-func (f *forwarder) forward(ctx context.Context, in *weida.IncomingTransfer) error {
-	whole, err := read(in)
-	if err != nil {
-		return err
-	}
-	m, err := f.convert(whole)
+func (f *forwarder) forward(ctx context.Context, in *queue.Delivery) error {
+	m, err := f.convert(&connector.Message{ID: in.ID, Topic: in.Topic, ContentType: in.ContentType, Body: in.Body})
 	if err != nil {
 		f.giveBack(in, err)
 		return nil
 	}
-	alone := in.Meta().DeliveryAttempt > 1
+	alone := in.Attempt > 1
 	for delay := firstRejectedDelay; ; delay = min(2*delay, maxBusyDelay) {
 		tried, err := f.try(ctx, m, alone)
 		refused := errors.Is(err, foreign.ErrRefused)
 		switch {
 		case err == nil:
-			in.Settle(len(whole.Body))
+			in.Ack()
 			f.Forwarded.Add(1)
 			if f.failures.Swap(0) > 0 {
 				f.setState(nil)
@@ -65,7 +61,7 @@ func (f *forwarder) forward(ctx context.Context, in *weida.IncomingTransfer) err
 		default:
 			stopping := errors.Is(context.Cause(ctx), context.Canceled)
 			if tried && alone && !stopping {
-				in.Reporter().Finish()
+				in.Requeue()
 			}
 			return err
 		}
@@ -93,9 +89,9 @@ func (f *forwarder) try(ctx context.Context, m *connector.Message, alone bool) (
 	return true, err
 }
 
-func (f *forwarder) giveBack(in *weida.IncomingTransfer, why error) {
+func (f *forwarder) giveBack(in *queue.Delivery, why error) {
 	f.warn("a message stays in the queue", why)
-	in.Reporter().Finish()
+	in.Requeue()
 }
 
 // noteRefusal marks the connector as degraded, unless other messages are passing.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -14,6 +13,7 @@ import (
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/connector"
+	"github.com/weir-agent/weir/weida/queue"
 )
 
 // The waits between attempts to store a message in a full queue.
@@ -36,7 +36,7 @@ func (c *Connector) convert(m *connector.Message) (*connector.Message, error) {
 }
 
 // store returns nil once the queue has confirmed m. It waits while the queue rejects it.
-func (c *Connector) store(ctx context.Context, queue *weida.Requester, m *connector.Message) error {
+func (c *Connector) store(ctx context.Context, to *weida.Requester, m *connector.Message) error {
 	m, err := c.convert(m)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (c *Connector) store(ctx context.Context, queue *weida.Requester, m *connec
 	} else if m.ID != [32]byte{} {
 		meta.Extensions = []weida.Extension{{Key: broker.RecordIDExtension, Value: string(m.ID[:])}}
 	}
-	reply, err := queue.Request(ctx, meta, m.Body)
+	reply, err := to.Request(ctx, meta, m.Body)
 	degraded := false
 	for delay := firstRejectedDelay; errors.Is(err, weida.ErrRejected); delay = min(2*delay, maxRejectedDelay) {
 		if delay == maxRejectedDelay { // shorter waits are ordinary backpressure
@@ -57,7 +57,7 @@ func (c *Connector) store(ctx context.Context, queue *weida.Requester, m *connec
 		if !sleep(ctx, delay) {
 			return ctx.Err()
 		}
-		reply, err = queue.Request(ctx, meta, m.Body)
+		reply, err = to.Request(ctx, meta, m.Body)
 	}
 	if err == nil {
 		_, err = reply.Collect(0)
@@ -84,70 +84,31 @@ type drainOptions struct {
 // drain consumes from the queue until an error occurs, and settles each message for which send returns
 // nil. The queue takes the others back.
 func (c *Connector) drain(ctx context.Context, o drainOptions, send handler) error {
-	s := c.Runtime.Subscriber(weida.ClientTLS{})
-	defer s.Release()
-	events := s.Events()
-	var mu sync.Mutex
-	limit := uint64(0)
-	grant := func(more int) error {
-		mu.Lock()
-		defer mu.Unlock()
-		limit += uint64(more)
-		return s.Grant("", limit)
-	}
-	err := s.Subscribe("")
-	if err == nil {
-		err = s.Connect(ctx, c.URL)
-	}
-	if err == nil {
-		err = grant(o.window)
-	}
+	consumer, err := queue.DialConsumer(ctx, queue.ConsumerOptions{
+		Runtime: c.Runtime, Credit: o.window,
+		MaxMessageBytes: math.MaxInt, // the queue's max_bytes bounds it
+	}, c.URL)
 	if err != nil {
 		return err
 	}
+	defer consumer.Release()
 	if o.ready != nil {
 		o.ready()
 	}
 	work, ctx := errgroup.WithContext(ctx)
-	work.Go(func() error { // a new link would start without credit
-		for {
-			event, err := events.Next(ctx)
-			if lost, ok := event.(weida.Lost); ok {
-				return fmt.Errorf("the link to the queue: %w", lost.Err)
-			} else if err != nil {
-				return err
-			}
-		}
-	})
 	f := &forwarder{Connector: c, send: c.watched(send)}
-	forward := func(in *weida.IncomingTransfer) error {
-		if err := f.forward(ctx, in); err != nil {
-			return err
-		}
-		return grant(1)
-	}
 	work.Go(func() error {
-		for ctx.Err() == nil {
-			in, err := s.Recv(ctx)
+		for in, err := range consumer.Messages(ctx) {
 			if err != nil {
 				return err
 			}
 			if !o.inOrder {
-				work.Go(func() error { return forward(in) })
-			} else if err := forward(in); err != nil {
+				work.Go(func() error { return f.forward(ctx, in) })
+			} else if err := f.forward(ctx, in); err != nil {
 				return err
 			}
 		}
 		return ctx.Err()
 	})
 	return work.Wait()
-}
-
-func read(in *weida.IncomingTransfer) (*connector.Message, error) {
-	body, err := in.Collect(math.MaxInt) // the queue's max_bytes bounds it
-	meta := in.Meta()
-	m := &connector.Message{Topic: meta.Topic.Value, ContentType: meta.ContentType, Body: body}
-	id, _ := meta.Extension(broker.RecordIDExtension)
-	copy(m.ID[:], id)
-	return m, err
 }
