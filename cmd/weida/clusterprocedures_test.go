@@ -183,7 +183,8 @@ func TestClusterReplacementProcedures(t *testing.T) {
 	})
 }
 
-func TestClusterGrowthProcedure(t *testing.T) {
+// growToFive leaves /orders with five replicas, and /kept with its three on the first nodes.
+func growToFive(t *testing.T) *site {
 	s := newSite(t, 3)
 	configure(t, s.nodes)
 	for _, n := range s.nodes[:3] {
@@ -192,6 +193,40 @@ func TestClusterGrowthProcedure(t *testing.T) {
 	}
 	launchAll(t, s.nodes[3:])
 	s.follow("Survive two failures", 1)
+	return s
+}
+
+func TestClusterForcedRemovalProcedure(t *testing.T) {
+	s := growToFive(t)
+	s.nodes[1].p.Kill()
+	s.nodes[2].p.Kill()
+	s.must("node", "remove", "n2", "--force")
+	s.must("node", "remove", "n3", "--force")
+	s.awaitMetrics(`weida_queue_current_replicas{queue="/kept"} 3`)
+	s.must("queue", "set", "/orders", "--replicas", "3", patiently)
+	s.must("queue", "list", patiently)
+	s.finish()
+}
+
+func TestClusterWorksWithWildcardAddresses(t *testing.T) {
+	network := newNetwork(t)
+	nodes := []*clusterNode{network.machine(1), network.machine(2), network.machine(3)}
+	configure(t, nodes)
+	for _, n := range nodes {
+		n.inside = append(n.inside, "env", "WEIDA_CLUSTER_LISTEN=0.0.0.0:7444")
+	}
+	launchAll(t, nodes)
+	(&site{t: t, nodes: nodes}).must("queue", "create", "/q", patiently)
+	for _, n := range nodes {
+		n.p.AwaitText(n.p.Log, contains("is a wildcard"))
+		launchtest.Until(t, "a confirm through "+n.name, func() bool {
+			return run(t, nil, "request", n.socket("/q"), "--data", "x").code == 0
+		})
+	}
+}
+
+func TestClusterGrowthProcedure(t *testing.T) {
+	s := growToFive(t)
 	s.nodes[1].p.Kill()
 	s.nodes[2].p.Kill()
 	s.clients.ledger.awaitProgress(t)
