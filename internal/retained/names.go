@@ -11,7 +11,7 @@ import (
 
 const (
 	segmentSuffix = ".retained1-%d-%d-%d" + segfile.TempSuffix
-	horizonSuffix = ".retained1-horizon-%d-%d" + segfile.TempSuffix
+	horizonSuffix = ".retained1-horizon-%d-%d-%d" + segfile.TempSuffix
 )
 
 // Segment describes a segment file.
@@ -61,6 +61,8 @@ type Horizon struct {
 	Oldest uint64 // segments with lower numbers were deleted
 	Time   int64  // their latest append time in Unix nanoseconds, or 0 if there were none
 	Newest uint64 // the last segment that left the log, or 0
+	// Previous left before Newest, whose name does not say so until it is retained.
+	Previous uint64
 }
 
 // Exists reports whether h is not the zero value.
@@ -68,12 +70,15 @@ func (h Horizon) Exists() bool { return h.Oldest > 0 }
 
 func (h Horizon) path(shard int) string {
 	stem := segfile.Name{Number: h.Oldest}.Stem()
-	return path.Join(segfile.ShardDir(shard), stem+fmt.Sprintf(horizonSuffix, h.Newest, h.Time))
+	return path.Join(segfile.ShardDir(shard), stem+fmt.Sprintf(horizonSuffix, h.Previous, h.Newest, h.Time))
 }
 
 // merge combines two horizons of a shard. An interrupted rename can leave both names.
 func (h Horizon) merge(other Horizon) Horizon {
-	return Horizon{Oldest: max(h.Oldest, other.Oldest), Time: max(h.Time, other.Time), Newest: max(h.Newest, other.Newest)}
+	return Horizon{
+		Oldest: max(h.Oldest, other.Oldest), Time: max(h.Time, other.Time),
+		Newest: max(h.Newest, other.Newest), Previous: max(h.Previous, other.Previous),
+	}
 }
 
 func parseHorizon(file string) (Horizon, bool) {
@@ -82,6 +87,6 @@ func parseHorizon(file string) (Horizon, bool) {
 		return Horizon{}, false
 	}
 	h := Horizon{Oldest: name.Number}
-	_, err := fmt.Sscanf(name.Suffix, horizonSuffix, &h.Newest, &h.Time)
+	_, err := fmt.Sscanf(name.Suffix, horizonSuffix, &h.Previous, &h.Newest, &h.Time)
 	return h, err == nil && path.Base(h.path(0)) == file
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -39,7 +40,6 @@ type shardFiles struct {
 	segments []keptSegment // in ascending order
 	horizon  Horizon
 	stored   Horizon  // what the directory has
-	previous uint64   // the value of horizon.Newest before the last Announce
 	garbage  []string // files that are still to be deleted
 }
 
@@ -113,10 +113,15 @@ func (s *Store) Announce(shard int, number uint64) {
 	if !sh.horizon.Exists() || number <= sh.horizon.Newest {
 		return
 	}
-	sh.previous = sh.horizon.Newest
+	sh.horizon.Previous = sh.horizon.Newest
 	sh.horizon.Newest = number
 	_ = s.flushLocked(sh) // see Store
+	s.syncNames(shard)
 }
+
+// syncNames makes a link of the chain durable before the next step relies on it. An error must not keep the log from
+// freeing space, and the log's own syncs of the directory report it.
+func (s *Store) syncNames(shard int) { _ = s.fs.SyncDir(segfile.ShardDir(shard)) }
 
 // Keep renames the file of an announced segment. If it returns false, the caller must delete the file.
 func (s *Store) Keep(file string, seg Segment) (bool, error) {
@@ -130,8 +135,8 @@ func (s *Store) Keep(file string, seg Segment) (bool, error) {
 	if i > 0 {
 		seg.Previous = sh.segments[i-1].Number
 	}
-	if sh.previous < seg.Number { // otherwise an error has delayed this segment
-		seg.Previous = max(seg.Previous, sh.previous)
+	if sh.horizon.Previous < seg.Number { // otherwise an error has delayed this segment
+		seg.Previous = max(seg.Previous, sh.horizon.Previous)
 	}
 	seg.Path = seg.retainedPath()
 	err := s.fs.Rename(file, seg.Path)
@@ -142,6 +147,7 @@ func (s *Store) Keep(file string, seg Segment) (bool, error) {
 		sh.garbage = append(sh.garbage, seg.Path) // the rename may have happened
 		return false, fmt.Errorf("retain %s: %w", file, err)
 	}
+	s.syncNames(seg.Shard)
 	s.addLocked(sh, seg)
 	s.publishLocked()
 	return true, nil

@@ -39,7 +39,7 @@ func findGaps(horizon retained.Horizon, files []*segmentFile) (gaps []gap) {
 			positions: segmentRange(0, horizon.Oldest), first: math.MinInt64, last: horizon.Time, expired: true,
 		})
 	}
-	expected := []uint64{horizon.Newest}
+	expected := []uint64{horizon.Previous, horizon.Newest}
 	present := map[uint64]bool{}
 	for _, f := range files {
 		expected = append(expected, f.Previous)

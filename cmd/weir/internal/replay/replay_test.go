@@ -206,6 +206,25 @@ func TestNoCrashOrFaultHidesAGap(t *testing.T) {
 	}
 }
 
+// Segment 1 cannot be retained, so only other names prove that it existed.
+func TestAPowerFailureKeepsTheProofOfAGap(t *testing.T) {
+	for _, records := range []int{5, 9} {
+		withRig(t, func(r *rig) {
+			r.start()
+			r.inj.Add(vfstest.Fault{Kinds: vfstest.Rename, Name: "shard_00/seg_00000001-*.sealed", Err: syscall.EIO})
+			crash := vfstest.Fault{Kinds: vfstest.Rename, Name: "shard_00/seg_00000002-*.sealed", Crash: true}
+			r.inj.Add(crash)
+			r.pass(records)
+			if fired := r.inj.Fired(); len(fired) != records/4 {
+				r.Fatalf("the faults hit %v", fired)
+			}
+			for seed := range uint64(8) {
+				r.wantNoHiddenGap(r.disk.Image(vfstest.Choice{Keep: vfstest.KeepSome, Seed: seed}), crash)
+			}
+		})
+	}
+}
+
 func (r *rig) wantNoHiddenGap(data vfs.FS, after vfstest.Fault) {
 	r.Helper()
 	present, _ := r.print(r.plan(Options{Data: data}))
