@@ -27,9 +27,9 @@ const (
 	// The defaults of replay.Delivery.
 	replayTimeout        = time.Minute
 	replayRefusalTimeout = 10 * time.Second
-	// The garbage collector runs rarely, but keeps the process under 100 MiB.
+	// The garbage collector runs rarely. Its soft limit leaves room for the program's code within 100 MiB.
 	replayGCPercent   = 400
-	replayMemoryLimit = 64 << 20
+	replayMemoryLimit = 56 << 20
 )
 
 type replayFlags struct {
