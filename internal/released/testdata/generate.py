@@ -361,6 +361,17 @@ def balanced(w: Work) -> None:
     w.want["balances"] = {s["name"]: s["balance"] for s in json.loads(w.run("weir status --json"))["sinks"]}
 
 
+def retained(w: Work) -> None:
+    for record, wab in ((b"deleted", ""), (b"first", 'retention = "36500d"\n'), (b"second", 'retention = "36500d"\n')):
+        w.configure(config(wab))
+        p = w.weir()
+        w.push([record])
+        w.run("weir drain wait")
+        stop(p)
+    w.keep("data")
+    w.want["replayed"] = lines(w.run("weir replay --since all --stdout"))
+
+
 def forwarded(w: Work) -> None:
     w.configure(config() + '[source.weida]\nlisten = ["127.0.0.1:@PORT@"]\nanybody = true\n')
     w.endpoint.status = down
@@ -467,7 +478,7 @@ def backup(w):
 def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
-    known = {f.__name__: f for f in (*makers, balanced, forwarded, subscribed)}
+    known = {f.__name__: f for f in (*makers, balanced, retained, forwarded, subscribed)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
         golden.mkdir()

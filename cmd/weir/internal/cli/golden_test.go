@@ -45,6 +45,7 @@ type golden struct {
 	Names      []admin.Name
 	Inputs     map[string]string // of weir push, by its --name
 	Deliveries []delivery
+	Replayed   []map[string]any
 	Balances   map[string]admin.Balance // by sink, after the deliveries
 }
 
@@ -99,6 +100,15 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestGoldenRetainedSegmentsAreReplayed(t *testing.T) {
+	end := newGoldenEndpoint(t)
+	want := enterGolden(t, "80bcba85-retained", end.Listener.Addr().(*net.TCPAddr).Port)
+	stop := startDaemon(t)
+	stop()
+	since := want.Replayed[0]["appended"].(string)
+	wantFields(t, output(t, "replay", "--stdout", "--since", since), want.Replayed...)
 }
 
 // wantBalances checks that the balances go on, or begin with the backlog and letters if the release kept none.
