@@ -92,13 +92,27 @@ func weidaNetwork(b *testing.B, cleanup *closers) opener {
 	}
 }
 
-func startGroup(b *testing.B, group int, open opener, cleanup *closers) (replicas []*raft.Raft) {
+// benchConfig slows Raft's timers if there are many groups. With the defaults, their idle traffic and
+// elections alone can saturate a small machine, on either transport.
+func benchConfig(id raft.ServerID, groups int) *raft.Config {
+	config := quietConfig(id)
+	if groups > 1 {
+		config.HeartbeatTimeout = 5 * time.Second
+		config.ElectionTimeout = 5 * time.Second
+		config.LeaderLeaseTimeout = 5 * time.Second
+		config.CommitTimeout = time.Second
+	}
+	return config
+}
+
+func startGroup(b *testing.B, group, groups int, open opener, cleanup *closers) (replicas []*raft.Raft) {
 	var cluster raft.Configuration
 	for node := range benchNodes {
 		id, transport := open(node, group)
 		db, err := raftboltdb.NewBoltStore(filepath.Join(b.TempDir(), "raft.db"))
 		must(b, err)
-		replica, err := raft.NewRaft(quietConfig(id), new(ledger), db, db, raft.NewDiscardSnapshotStore(), transport)
+		config := benchConfig(id, groups)
+		replica, err := raft.NewRaft(config, new(ledger), db, db, raft.NewDiscardSnapshotStore(), transport)
 		must(b, err)
 		*cleanup = slices.Insert(*cleanup, 0, db.Close) // last, since a late heartbeat over TCP may write to it
 		*cleanup = append(*cleanup, func() error { return replica.Shutdown().Error() })
@@ -110,12 +124,15 @@ func startGroup(b *testing.B, group int, open opener, cleanup *closers) (replica
 }
 
 // commitOne retries until the group has committed a write.
-func commitOne(replicas []*raft.Raft) {
-	for {
+func commitOne(b *testing.B, replicas []*raft.Raft) {
+	for began := time.Now(); !b.Failed(); {
 		for _, r := range replicas {
 			if r.State() == raft.Leader && r.Apply(make([]byte, benchBytes), 0).Error() == nil {
 				return
 			}
+		}
+		if time.Since(began) > 3*time.Minute {
+			b.Error("a group has no stable leader")
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -135,17 +152,17 @@ func (m *measurement) add(b *testing.B, groups int, network func(*testing.B, *cl
 	open := network(b, &cleanup)
 	var all [][]*raft.Raft
 	for group := range groups {
-		all = append(all, startGroup(b, group, open, &cleanup))
+		all = append(all, startGroup(b, group, groups, open, &cleanup))
 	}
 	for _, replicas := range all {
-		commitOne(replicas)
+		commitOne(b, replicas)
 	}
 	began := time.Now()
 	var writers sync.WaitGroup
 	for i := range benchWriters {
 		writers.Go(func() {
 			for time.Since(began) < benchRound {
-				commitOne(all[i%groups])
+				commitOne(b, all[i%groups])
 				m.commits.Add(1)
 			}
 		})
