@@ -161,6 +161,13 @@ var procedures = map[string]func(s *site){
 		s.run("drain wait")
 		s.run("segment seal")
 	},
+	"The destination lost delivered records": func(s *site) {
+		s.retention = "24h"
+		s.reload("wab.retention")
+		s.run("status", "replay back to")
+		s.expect(false, "replay --since 2h --sink a --dry-run", "no longer retained") // the first run had no retention
+		s.run("replay --since all --sink a", "replayed 10 records")
+	},
 	"A sink will not come back": func(s *site) {
 		s.fill()
 		delete(s.sinks, "b")
