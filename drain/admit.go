@@ -3,6 +3,7 @@ package drain
 import (
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -112,15 +113,15 @@ func (s *session) admit(b batch) {
 
 // takenAhead returns the records that admitAhead has added. For those of b, it finishes what the feed has
 // skipped after them.
-func (s *session) takenAhead(b batch) (ahead ranges) {
+func (s *session) takenAhead(b batch) (ahead tally.Ranges) {
 	for _, p := range s.pieces {
 		own := p.spans[0]
 		if own.From.Before(s.read) {
 			continue
 		}
-		ahead.add(own)
-		if inBatch := ranges(b.spans); inBatch.has(own.From) {
-			s.finishSpans(wab.Range{From: own.To, To: inBatch.skip(own.From)})
+		ahead.Add(own)
+		if inBatch := tally.Ranges(b.spans); inBatch.Has(own.From) {
+			s.finishSpans(wab.Range{From: own.To, To: inBatch.Skip(own.From)})
 		}
 	}
 	return ahead

@@ -167,7 +167,7 @@ func (s *session) lookAhead(now time.Time) {
 	a.reading = true
 	s.background(func() (err error) {
 		found, end, err = s.shard.origin.find(r, func(r *record.Record, at wab.Position) bool {
-			return !finished.has(at) && !present[s.drain.to.streamOf(r)]
+			return !finished.Has(at) && !present[s.drain.to.streamOf(r)]
 		})
 		return err
 	}, func(err error) { // the feed reports a read error when it gets there

@@ -50,13 +50,10 @@ func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, e
 
 // newest returns the position after which about that many bytes follow. It is not after end.
 func (o *shardOrigin) newest(bytes int64, end wab.Position) wab.Position {
-	s, ok := o.shard.(aheadShard)
 	if bytes == 0 {
 		return end
-	} else if !ok {
-		return wab.Position{}
 	}
-	segments := s.SegmentStates(math.MaxInt)
+	segments := o.shard.SegmentStates(math.MaxInt)
 	for i := len(segments) - 1; i >= 0; i-- {
 		seg := segments[i]
 		if seg.Bytes > bytes {
@@ -76,11 +73,8 @@ func (w *shardWorker) discard(r *discardRequest) {
 		r.result <- nil
 		return
 	}
-	var finished ranges
-	if s, ok := o.shard.(aheadShard); ok {
-		finished.add(s.Finished()...)
-	}
-	unfinished := finished.gaps(wab.Range{From: at, To: r.to})
+	finished := tally.Union(o.shard.Finished())
+	unfinished := tally.Ranges{{From: at, To: r.to}}.Without(finished)
 	gaps := o.layout().within(unfinished)
 	others := o.others(gaps)
 	r.records = uint64(gaps.count()) - others
@@ -90,7 +84,7 @@ func (w *shardWorker) discard(r *discardRequest) {
 		st.Confirmed, st.Read = r.to, r.to
 	})
 	o.oldMarks = nil
-	o.confirm(r.to, nil, finished[finished.after(r.to):],
+	o.confirm(r.to, nil, finished.After(r.to),
 		tally.Outcome{Kind: tally.Discarded, Records: r.records, Ranges: unfinished})
 	r.result <- o.storeCursor()
 }

@@ -59,7 +59,7 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 		st := s.Stats()
 		w := &shardWorker{
 			worker:   newWorker(d, st.Shard),
-			origin:   &shardOrigin{shard: s, number: st.Shard, dead: dead, opts: &d.opts, lingering: d.lingering},
+			origin:   &shardOrigin{shard: cursorOf(s), number: st.Shard, dead: dead, opts: &d.opts, lingering: d.lingering},
 			asides:   make(chan *asideRequest),
 			discards: make(chan *discardRequest),
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -65,7 +66,7 @@ type shardFeed struct {
 	lingering *lingering
 	reader    *shardReader
 	marks     []wab.Position
-	finished  ranges          // finished by an earlier run
+	finished  tally.Ranges    // finished by an earlier run
 	dropped   int             // how many of those reread has dropped since the previous batch
 	part      []record.Record // read so far of the batch that ends at marks[0]
 	end       wab.Position    // end of the previous batch

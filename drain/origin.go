@@ -13,26 +13,9 @@ import (
 	"github.com/weir-agent/weir/wab/segfile"
 )
 
-// aheadShard is a Shard that lets the drain work ahead of the cursor.
-type aheadShard interface {
-	Finished() []wab.Range
-	ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range)
-	SegmentStates(limit int) []wab.SegmentState
-}
-
-// talliedShard is an aheadShard that keeps a tally.
-type talliedShard interface {
-	// Settle is like ConfirmRanges, and says what became of the records that were finished since the last call.
-	Settle(pos wab.Position, marks []wab.Position, finished []wab.Range, outcomes []tally.Outcome)
-	// Redelivered counts accepted letters of any shard, and calls remove to take them out of the store.
-	Redelivered(letters []record.Record, remove func() error) error
-}
-
-var _ aheadShard = (*wab.Shard)(nil)
-
 // shardOrigin supplies the records of a shard, and stores what became of them.
 type shardOrigin struct {
-	shard     Shard
+	shard     cursor
 	number    int
 	dead      *deadletter.Store
 	opts      *Options
@@ -43,30 +26,27 @@ type shardOrigin struct {
 }
 
 // open returns a feed that starts at the cursor, and what is finished after the cursor.
-func (o *shardOrigin) open() (*shardFeed, wab.Position, ranges) {
+func (o *shardOrigin) open() (*shardFeed, wab.Position, tally.Ranges) {
 	at, marks := o.shard.Cursor()
 	o.oldMarks = marks
 	f := &shardFeed{number: o.number, opts: o.opts, lingering: o.lingering, reader: o.reader(at), marks: marks, end: at}
-	var finished ranges
-	if s, ok := o.shard.(aheadShard); ok {
-		f.finished = s.Finished()
-		finished.add(f.finished...)
-	}
-	return f, at, finished
+	f.finished = o.shard.Finished()
+	return f, at, tally.Union(f.finished)
 }
 
 func (o *shardOrigin) reader(from wab.Position) *shardReader {
 	r := &shardReader{Reader: o.shard.NewReader(from)}
 	r.OnlySet(o.opts.sources())
-	if s, ok := o.shard.(reroutedShard); ok && s.Rewound(from) {
-		r.shard = s
+	if o.shard.Rewound(from) {
+		r.shard = o.shard
 	}
 	return r
 }
 
 // confirm reports that all records before at are finished, and so are those in finished. marks are the
 // ends of the batches after at.
-func (o *shardOrigin) confirm(at wab.Position, marks []wab.Position, finished ranges, outcomes ...tally.Outcome) {
+func (o *shardOrigin) confirm(at wab.Position, marks []wab.Position, finished tally.Ranges, outcomes ...tally.Outcome,
+) {
 	newest := at
 	if len(marks) > 0 {
 		newest = marks[len(marks)-1]
@@ -75,25 +55,14 @@ func (o *shardOrigin) confirm(at wab.Position, marks []wab.Position, finished ra
 		o.oldMarks = o.oldMarks[1:]
 	}
 	marks = append(marks, o.oldMarks...)
-	switch s := o.shard.(type) {
-	case talliedShard:
-		s.Settle(at, marks, finished, outcomes)
-	case aheadShard:
-		s.ConfirmRanges(at, marks, finished)
-	default:
-		s.Confirm(at, marks)
-	}
+	o.shard.Settle(at, marks, finished, outcomes)
 }
 
 func (o *shardOrigin) storeCursor() error { return o.shard.StoreCursor() }
 
 func (o *shardOrigin) layout() (l layout) {
 	end := o.shard.Stats().Committed
-	segments := []wab.SegmentState{{Number: end.Segment, Records: end.Index}}
-	if s, ok := o.shard.(aheadShard); ok {
-		segments = s.SegmentStates(math.MaxInt)
-	}
-	for _, seg := range segments {
+	for _, seg := range o.shard.SegmentStates(math.MaxInt) {
 		from := wab.Position{Segment: seg.Number, Index: 1}
 		if to := first(wab.Position{Segment: seg.Number, Index: seg.Records + 1}, end); from.Before(to) {
 			l = append(l, wab.Range{From: from, To: to})

@@ -6,6 +6,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -84,11 +85,11 @@ func pick[T any](all []T, indexes []int) []T {
 }
 
 // without returns the records that are not in set.
-func (it items) without(set ranges) items {
-	if it.len() == 0 || !set.overlaps(it.extent()) {
+func (it items) without(set tally.Ranges) items {
+	if it.len() == 0 || !set.Overlaps(it.extent()) {
 		return it
 	}
-	return it.filter(func(i int) bool { return !set.has(it.spans[i].From) })
+	return it.filter(func(i int) bool { return !set.Has(it.spans[i].From) })
 }
 
 // extent returns the range from the first record to the last. There must be one.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -88,14 +89,14 @@ func (s *session) candidates(oldest *piece, log layout) layout {
 	taken := slices.Clone(s.finished)
 	for _, p := range s.pieces {
 		if p.stage != ready || p.lane != oldest.lane {
-			taken.add(p.spans...)
+			taken.Add(p.spans...)
 		}
 	}
 	triedAlone := oldest.len() == 1 || s.drain.to.OneByOne
 	if triedAlone && oldest.tries > 0 {
-		taken.add(oldest.spans[0])
+		taken.Add(oldest.spans[0])
 	}
-	return log.within(taken.gaps(wab.Range{From: oldest.spans[0].From, To: log.end()}))
+	return log.within(tally.Ranges{{From: oldest.spans[0].From, To: log.end()}}.Without(taken))
 }
 
 // loadProbe starts to read the next probe of l.
@@ -118,7 +119,7 @@ func (s *session) loadProbe(l *lane) {
 		l.probe.newest = log.end()
 	}
 	wanted := func(r *record.Record, at wab.Position) bool {
-		return ranges(open).has(at) && s.drain.to.streamOf(r) == l.stream
+		return tally.Ranges(open).Has(at) && s.drain.to.streamOf(r) == l.stream
 	}
 	var found items
 	l.probe.underWay = true

@@ -7,19 +7,11 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// reroutedShard is a Shard whose cursor may have gone back for the records of another source.
-type reroutedShard interface {
-	// Received reports whether the sink got the record at pos before that.
-	Received(source record.Source, pos wab.Position) bool
-	// Rewound reports whether Received can be true at or after pos.
-	Rewound(pos wab.Position) bool
-}
-
 // shardReader reads the records that a sink needs.
 type shardReader struct {
 	*wab.Reader
-	shard    reroutedShard // nil if the sink has received none of the records
-	received uint64        // records left out because it has
+	shard    rerouting // nil if the sink has received none of the records
+	received uint64    // records left out because it has
 }
 
 // Others counts the records that were left out.

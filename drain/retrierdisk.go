@@ -137,9 +137,7 @@ func (d *Drain) removeDelivered(ctx context.Context, letters []record.Record) er
 	}
 	remove := func() error { return d.dead.Delivered(ctx, ids...) }
 	if len(letters) > 0 && len(d.shards) > 0 {
-		if tallied, ok := d.shards[0].origin.shard.(talliedShard); ok {
-			return tallied.Redelivered(letters, remove)
-		}
+		return d.shards[0].origin.shard.Redelivered(letters, remove)
 	}
 	return remove()
 }

@@ -12,7 +12,7 @@ import (
 type window struct {
 	at       wab.Position    // the cursor
 	read     wab.Position    // the end of the last batch that was admitted
-	finished ranges          // at or after the cursor; probes add ranges beyond read
+	finished tally.Ranges    // at or after the cursor; probes add ranges beyond read
 	slots    []*slot         // in log order
 	pieces   []*piece        // in the order of their first records
 	changed  bool            // since the last confirm
@@ -45,7 +45,7 @@ func (w *window) replace(p *piece, others ...*piece) {
 func (w *window) unfinished(it items) items {
 	left := it.without(w.finished)
 	if left.len() < it.len() {
-		w.finishSpans(it.filter(func(i int) bool { return w.finished.has(it.spans[i].From) }).spans...)
+		w.finishSpans(it.filter(func(i int) bool { return w.finished.Has(it.spans[i].From) }).spans...)
 	}
 	return left
 }
@@ -76,7 +76,7 @@ func (w *window) hasOverflow() bool {
 
 // finishSpans adds to the finished records.
 func (w *window) finishSpans(spans ...wab.Range) {
-	w.finished.add(spans...)
+	w.finished.Add(spans...)
 	w.changed = true
 }
 
@@ -93,8 +93,8 @@ func (s *session) confirm() {
 		return
 	}
 	s.changed = false
-	s.at = last(s.at, first(s.finished.skip(s.at), s.read))
-	s.finished = slices.Delete(s.finished, 0, s.finished.after(s.at))
+	s.at = last(s.at, first(s.finished.Skip(s.at), s.read))
+	s.finished = append(s.finished[:0], s.finished.After(s.at)...)
 	n, skipped := 0, uint64(0)
 	for ; n < len(s.slots) && !s.at.Before(s.slots[n].end); n++ {
 		skipped += s.slots[n].skipped
@@ -139,8 +139,8 @@ func (s *session) expire(p *piece, now time.Time) bool {
 	if kept.len() == p.len() {
 		return false
 	}
-	var young ranges
-	young.add(kept.spans...)
+	var young tally.Ranges
+	young.Add(kept.spans...)
 	s.finishAs(tally.Expired, p.without(young))
 	s.worker.meter.update(func(st *ShardStats) { st.Expired += uint64(p.len() - kept.len()) })
 	s.replace(p, p.part(kept))

@@ -49,21 +49,55 @@ func Union(lists ...[]cursorfile.Range) (set Ranges) {
 	return set
 }
 
-// after returns the ranges that end after p.
-func (set Ranges) after(p segfile.Position) Ranges {
+// After returns the ranges that end after p.
+func (set Ranges) After(p segfile.Position) Ranges {
 	return set[sort.Search(len(set), func(i int) bool { return p.Before(set[i].To) }):]
 }
 
 // Has reports whether p is in the set.
 func (set Ranges) Has(p segfile.Position) bool {
-	rest := set.after(p)
+	rest := set.After(p)
 	return len(rest) > 0 && !p.Before(rest[0].From)
+}
+
+// Overlaps reports whether any part of r is in the set.
+func (set Ranges) Overlaps(r cursorfile.Range) bool {
+	rest := set.After(r.From)
+	return len(rest) > 0 && rest[0].From.Before(r.To)
+}
+
+// Skip returns the end of the range that contains p, or p if none does.
+func (set Ranges) Skip(p segfile.Position) segfile.Position {
+	if set.Has(p) {
+		return set.After(p)[0].To
+	}
+	return p
+}
+
+// Add adds ascending ranges in place, and joins them with those that they touch.
+func (set *Ranges) Add(all ...cursorfile.Range) {
+	for len(all) > 0 {
+		r := all[0]
+		for all = all[1:]; len(all) > 0 && all[0].From == r.To; all = all[1:] {
+			r.To = all[0].To
+		}
+		if !r.From.Before(r.To) {
+			continue
+		}
+		s := *set
+		i := sort.Search(len(s), func(i int) bool { return !s[i].To.Before(r.From) })
+		j := i
+		for ; j < len(s) && !r.To.Before(s[j].From); j++ {
+			r = hull(r, s[j])
+		}
+		*set = slices.Replace(s, i, j, r)
+	}
 }
 
 // Without returns the positions that are not in holes.
 func (set Ranges) Without(holes Ranges) (rest Ranges) {
 	for _, r := range set {
-		for _, hole := range holes.after(r.From) {
+		for _, hole := range holes.After(r.From) {
 			if !hole.From.Before(r.To) {
 				break
 			}
