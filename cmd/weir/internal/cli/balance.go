@@ -146,7 +146,7 @@ func countDropped(path, sink string, letters []record.Coordinate) error {
 	defer dir.Close() // its files are synced
 	all, err := inventory.Cursors(dir)
 	if all[sink] == nil && sink == config.DefaultName {
-		sink = inventory.OnlySink
+		sink = config.LogCursor
 	}
 	instance, _ := inventory.Instance(dir) // Cursors has read it, or has found no cursor
 	for shard := range all[sink] {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/tally"
@@ -30,33 +31,38 @@ func storedCursors(path string) cursors {
 	return all
 }
 
-// openAccount gives v its account and its shards. ownCursors is set for a [[sink]].
-func (d *Daemon) openAccount(v *delivery, ownCursors bool, former cursors) {
+// openAccount gives v its account and its shards.
+func (d *Daemon) openAccount(v *delivery, cursorName string, former cursors) {
 	o := account.Options{Data: d.data, Codec: d.codec, Log: d.wab, Damage: &d.damage, Sources: v.sources, Letters: v.dead}
 	for _, shards := range former {
 		t, _ := tally.Of(shards[0])
 		o.Runs = append(o.Runs, t.Runs...)
 	}
-	if ownCursors {
-		o.Former = former[v.name]
-		for _, c := range d.consumers.Consumers(v.name) {
-			o.Cursors = append(o.Cursors, c)
-		}
-	} else {
-		o.Former = former[inventory.OnlySink]
-		for _, shard := range d.wab.Shards() {
-			o.Cursors = append(o.Cursors, shard)
-		}
-	}
+	o.Former = former[cursorName]
+	o.Cursors = d.cursorsNamed(cursorName)
 	v.account = account.Open(o)
 	v.shards = v.account.Shards()
 }
 
+// cursorsNamed returns the cursor with that name in each shard.
+func (d *Daemon) cursorsNamed(name string) (all []account.Cursor) {
+	if name == config.LogCursor {
+		for _, shard := range d.wab.Shards() {
+			all = append(all, shard)
+		}
+		return all
+	}
+	for _, c := range d.consumers.Consumers(name) {
+		all = append(all, c)
+	}
+	return all
+}
+
 // closeFormerAccounts ends the accounts of the sinks that are gone. The first sink keeps reporting their losses.
 func (d *Daemon) closeFormerAccounts(plan *inventory.Plan, former cursors) {
-	single, heir := len(plan.Sources) == 0, d.deliveries[0].account
+	heir := d.deliveries[0].account
 	for name, shards := range former {
-		if _, kept := plan.Sources[name]; kept || single && name == inventory.OnlySink {
+		if plan.UsesCursor(name) {
 			continue
 		}
 		for _, cursor := range shards {
@@ -65,7 +71,7 @@ func (d *Daemon) closeFormerAccounts(plan *inventory.Plan, former cursors) {
 		_ = heir.Store() // the log reports the failure
 	}
 	for _, shard := range d.wab.Shards() {
-		if !single && len(shard.Note().Data) > 0 {
+		if !plan.UsesCursor(config.LogCursor) && len(shard.Note().Data) > 0 {
 			at, marks := shard.Cursor()
 			shard.ConfirmWithNote(at, marks, shard.Finished(), cursorfile.Note{})
 			_ = shard.StoreCursor() // likewise

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -27,7 +28,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 		defer letters.Close()
 		log := slog.New(slog.DiscardHandler)
 		d := &Daemon{log: log, wab: records, deliveries: []*delivery{{dead: letters, log: log}}}
-		d.openAccount(d.deliveries[0], false, nil)
+		d.openAccount(d.deliveries[0], config.LogCursor, nil)
 		shard := records.Shards()[0]
 		deliverOne := func() wab.Position {
 			ticket, err := shard.Append(record.Durable, []byte("record"))
@@ -42,7 +43,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 		want := deliverOne()
 		err = d.storeCursors()
 		stored, readErr := inventory.Cursors(disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
-		if got := stored[inventory.OnlySink][0].Next; got != want || err != nil || readErr != nil {
+		if got := stored[config.LogCursor][0].Next; got != want || err != nil || readErr != nil {
 			t.Errorf("the stored cursor is at %v, want %v; errors: %v, %v", got, want, err, readErr)
 		}
 

@@ -84,7 +84,7 @@ type Daemon struct {
 	codec      *segment.Codec      // encodes the log and the dead letters
 	routes     config.Numbers      // what the source of a record stands for
 	records    *opening.Table      // one for all sinks, because it limits the memory of their conversions
-	consumers  *fanout.Group       // per-sink cursors, used with [[sink]]
+	consumers  *fanout.Group       // the cursors other than the log's own
 	deliveries []*delivery         // one per sink, in configuration order
 	removed    []admin.LetterStore // of the sinks that are no longer configured
 	holds      map[string]string   // why a sink delivers nothing, by its name; fixed at startup
@@ -215,7 +215,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		return err
 	}
 	source := metrics.Source{
-		Status: func() admin.Status { return d.Status(false) }, Sinks: len(cfg.Sinks) > 0, Commit: d.commit,
+		Status: func() admin.Status { return d.Status(false) }, Sinks: cfg.LabelsSinks(), Commit: d.commit,
 		SyncTimes: d.syncTimes, AnswerTimes: d.answerTimes, DeliveryTimes: d.deliveryTimes,
 	}
 	if cfg.OTLP != "" {
@@ -542,7 +542,7 @@ func (d *Daemon) logStart() {
 			continue
 		}
 		attrs := []any{"sink", s.Type, "to", s.Target()}
-		if len(cfg.Sinks) > 0 {
+		if cfg.LabelsSinks() {
 			attrs = []any{"sink", s.Name, "type", s.Type, "to", s.Target()}
 		}
 		d.log.Info("delivering", attrs...)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/sweeptest"
 	"github.com/weir-agent/weir/wab"
@@ -42,7 +43,7 @@ func daemonWith(t *testing.T, store *deadletter.Store) *Daemon {
 	}
 	log := slog.New(slog.DiscardHandler)
 	d := &Daemon{log: log, wab: records, deliveries: []*delivery{{dead: store, log: log}}}
-	d.openAccount(d.deliveries[0], false, nil)
+	d.openAccount(d.deliveries[0], config.LogCursor, nil)
 	return d
 }
 

@@ -104,16 +104,10 @@ func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool
 	begins := func(prefix string) bool {
 		return slices.ContainsFunc(changed, func(key string) bool { return strings.HasPrefix(key, prefix) })
 	}
-	section := func(sink int) string {
-		if len(cfg.Sinks) > 0 {
-			return fmt.Sprintf("sink[%d].", sink)
-		}
-		return "sink."
-	}
 	all = all || begins("drain.") || begins("shutdown_timeout")
 	fresh := make([]sinks.Sink, len(d.deliveries)) // nil keeps the current sink
 	for i, s := range cfg.AllSinks() {
-		if !begins(section(i) + s.Type + ".") {
+		if !begins(cfg.SinkKeyPrefix(i) + s.Type + ".") {
 			continue
 		}
 		var err error
@@ -128,7 +122,7 @@ func (d *Daemon) restartDeliveries(cfg config.Config, changed []string, all bool
 	}
 	for i, s := range cfg.AllSinks() {
 		v := d.deliveries[i]
-		if fresh[i] == nil && !all && !begins(section(i)+"drain.") {
+		if fresh[i] == nil && !all && !begins(cfg.SinkKeyPrefix(i)+"drain.") {
 			v.drain.RetryNow() // the repair may be outside the configuration, such as in a password file
 			continue
 		}

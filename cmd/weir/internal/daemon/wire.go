@@ -73,12 +73,11 @@ func (d *Daemon) openRoutes(cfg config.Config) (*inventory.Plan, error) {
 	return plan, inventory.WriteNumbers(d.data, cfg.WAB.Dir, d.routes)
 }
 
-// openDeliveries opens the sinks. A single [sink] uses the log's cursor; each [[sink]] has its own.
+// openDeliveries opens the sinks.
 func (d *Daemon) openDeliveries(plan *inventory.Plan, former cursors) error {
 	cfg := plan.Config
-	several := len(cfg.Sinks) > 0
 	d.holds = d.findHolds(&cfg)
-	replacesFormerSinks := several || len(d.holds) == 0
+	replacesFormerSinks := !plan.UsesCursor(config.LogCursor) || len(d.holds) == 0
 	if replacesFormerSinks {
 		d.openConsumers(plan)
 	}
@@ -91,7 +90,7 @@ func (d *Daemon) openDeliveries(plan *inventory.Plan, former cursors) error {
 			overLimit: make(chan struct{}, 1),
 		}
 		outageLog := d.unlimited
-		if several {
+		if cfg.LabelsSinks() {
 			v.log, outageLog = d.log.With("sink", s.Name), outageLog.With("sink", s.Name)
 		}
 		v.outages = newOutages(outageLog, v.lastError)
@@ -100,7 +99,7 @@ func (d *Daemon) openDeliveries(plan *inventory.Plan, former cursors) error {
 		if v.dead, err = d.openDeadLetters(cfg, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir())); err != nil {
 			return err
 		}
-		d.openAccount(v, several, former)
+		d.openAccount(v, cfg.CursorName(s), former)
 		sink, err := d.openSink(s, v)
 		if err != nil {
 			return err
@@ -140,7 +139,7 @@ func (d *Daemon) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 	return d.records.Wrap(sink), nil
 }
 
-// openConsumers opens the cursors of each [[sink]], and warns about sinks that were removed.
+// openConsumers opens the named cursors, and warns about sinks that were removed.
 func (d *Daemon) openConsumers(plan *inventory.Plan) {
 	d.consumers = fanout.Open(fanout.Options{
 		FS: d.data, Log: d.wab, Names: slices.Sorted(maps.Keys(plan.Sources)), Sources: plan.Sources,

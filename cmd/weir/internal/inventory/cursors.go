@@ -7,13 +7,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
-
-// OnlySink stands for a single [sink] among the names of cursors. It uses the cursor of the log.
-const OnlySink = ""
 
 // Cursors returns the stored cursors of the sinks that weir last ran with, by name and shard. After an error the
 // result has the shards that could be read.
@@ -37,14 +35,14 @@ func Cursors(fsys vfs.FS) (map[string]map[int]cursorfile.State, error) {
 		}
 	}
 	if len(all) == 0 {
-		all[OnlySink] = ofLog
+		all[config.LogCursor] = ofLog
 	}
 	return all, err
 }
 
 // CursorFile returns the path of a cursor that Cursors has found.
 func CursorFile(name string, shard int) string {
-	if name == OnlySink {
+	if name == config.LogCursor {
 		return path.Join(segfile.ShardDir(shard), "cursor")
 	}
 	return path.Join(segfile.ShardDir(shard), "cursor."+name)

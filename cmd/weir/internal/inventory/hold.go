@@ -39,9 +39,9 @@ func Hold(data vfs.FS, codec *segment.Codec, cfg *config.Config, s *config.Sink,
 		return "The data directory cannot be listed, so its records may belong to another sink. Set sink.type, " +
 			"and restart weir"
 	}
-	single := len(cfg.Sinks) == 0
+	usesLogCursor := cfg.CursorName(s) == config.LogCursor
 	letters := findWaitingLetters(entries, cfg.WAB.Dir, codec)
-	hadOtherSinks := single && (hasNamedCursors(data) || letters.fromEndpoint)
+	hadOtherSinks := usesLogCursor && (hasNamedCursors(data) || letters.fromEndpoint)
 	if usedDefaultFile(entries) && !hadOtherSinks {
 		return ""
 	}
@@ -49,7 +49,7 @@ func Hold(data vfs.FS, codec *segment.Codec, cfg *config.Config, s *config.Sink,
 		return advice + ". To write the records to " + s.Target() + ` instead, set type = "file"`
 	}
 	recordsWait := func() bool { return letters.found || logHasRecords() || hasUnreadRecords(data, codec) }
-	if single && recordsWait() {
+	if usesLogCursor && recordsWait() {
 		return "No sink is chosen, and the waiting records were stored for another sink. To deliver them there, " +
 			"restart weir with the --config or --sink-url that it had. To write them to " + s.Target() +
 			" instead, restart it with --sink file"
@@ -86,8 +86,8 @@ func usedDefaultFile(entries []vfs.Entry) bool {
 
 func hasNamedCursors(data vfs.FS) bool {
 	all, _ := Cursors(data) // opening the log reports the error
-	_, single := all[OnlySink]
-	return !single
+	_, usesLogCursor := all[config.LogCursor]
+	return !usesLogCursor
 }
 
 // hasUnreadRecords reports whether there may be records that no backlog counts, since they are encrypted with a

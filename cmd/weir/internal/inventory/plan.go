@@ -1,6 +1,8 @@
 package inventory
 
 import (
+	"slices"
+
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
@@ -14,7 +16,7 @@ type Plan struct {
 	// Numbers has a number for each route. If Renumbered is set, they differ from the stored ones.
 	Numbers    config.Numbers
 	Renumbered bool
-	// Sources has what each [[sink]] takes, by its name.
+	// Sources has what the sink of each named cursor takes.
 	Sources map[string]record.SourceSet
 
 	// NewKeys are the keys that a reload brings, or nil if they stay.
@@ -56,9 +58,15 @@ func NewPlan(data vfs.FS, codec *segment.Codec, running *Running, next config.Co
 		return nil, err
 	}
 	p.Renumbered = p.Numbers != stored
-	for i := range p.Config.Sinks {
-		sink := &p.Config.Sinks[i]
-		p.Sources[sink.Name] = p.Config.SourcesFor(sink, p.Numbers)
+	for _, sink := range p.Config.AllSinks() {
+		if name := p.Config.CursorName(sink); name != config.LogCursor {
+			p.Sources[name] = p.Config.SourcesFor(sink, p.Numbers)
+		}
 	}
 	return p, nil
+}
+
+// UsesCursor reports whether a sink will deliver from the cursor with that name.
+func (p *Plan) UsesCursor(name string) bool {
+	return slices.ContainsFunc(p.Config.AllSinks(), func(s *config.Sink) bool { return p.Config.CursorName(s) == name })
 }

@@ -47,7 +47,7 @@ func readUndelivered(o Options) (map[int]undeliveredRanges, error) {
 	}
 	cursors, ok := bySink[o.DeliveredTo]
 	if !ok && o.DeliveredTo == config.DefaultName {
-		cursors = bySink[inventory.OnlySink]
+		cursors = bySink[config.LogCursor]
 	}
 	letters, err := readLetters(o)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
