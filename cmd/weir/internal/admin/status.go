@@ -361,6 +361,9 @@ type SourceState struct {
 // TakesRequests reports whether the source's counts of requests are in use.
 func (s *SourceState) TakesRequests() bool { return s.Type != "socket" && s.Type != "tls" }
 
+// RefusalShown is how long a refused sender is a condition.
+const RefusalShown = time.Minute
+
 // Refusal says why a source turned a sender away.
 type Refusal struct {
 	Time   time.Time `json:"time"`

@@ -10,9 +10,6 @@ import (
 	"github.com/weir-agent/weir/internal/units"
 )
 
-// RefusalShown is how long a refused sender is a condition.
-const RefusalShown = time.Minute
-
 // intake finds the reasons for which pushes are refused.
 func (j *judge) intake() {
 	st := j.st
@@ -90,7 +87,7 @@ func (j *judge) sources() {
 			continue
 		}
 		last := s.LastRefusal
-		if last == nil || j.Now.Sub(last.Time) >= RefusalShown {
+		if last == nil || j.Now.Sub(last.Time) >= admin.RefusalShown {
 			continue
 		}
 		c := admin.Condition{

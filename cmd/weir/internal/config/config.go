@@ -19,6 +19,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/secretfile"
@@ -314,7 +315,7 @@ func (c *Config) Check(l *setting.Loader) {
 		l.Join(c.TLS.Check())
 	}
 	sources := c.checkSources(l)
-	isHub := slices.ContainsFunc(c.AllSources(), func(s Source) bool { return s.Type == WeidaSource })
+	isHub := slices.ContainsFunc(c.AllSources(), func(s Source) bool { return s.Type == intake.Weida })
 	if isHub && l.Origin("runtime.memory_limit") == "" {
 		c.Runtime.MemoryLimit = hubMemoryLimit
 	}

@@ -16,11 +16,11 @@ func TestEverySettingTakesEffectOrIsRefused(t *testing.T) {
 	settingtest.TakesEffectOrIsRefused(t, func() *Config { return new(Config) }, "", nil, func(c *Config, key string) bool {
 		switch section := key[:max(0, strings.LastIndexByte(key, '.'))]; section {
 		case "source.http":
-			return c.Source.HTTP.Listen != ""
+			return c.Source.isOn("http")
 		case "source.otlp":
-			return len(c.Source.OTLP.Listen) > 0
+			return c.Source.isOn("otlp")
 		case "source.file":
-			return len(c.Source.File.Paths) > 0
+			return c.Source.isOn("file")
 		case "sink.drain":
 			return true
 		case "listener.tls":

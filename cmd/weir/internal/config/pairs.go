@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/internal/field"
 	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/setting"
@@ -46,16 +47,16 @@ func (c *Config) checkPair(l *setting.Loader, in *Source, to *Sink) {
 		httpsink.PresetOTLP:     `takes only pushed export requests, unlike a sink with type = "otlp"`,
 	}[to.preset()]
 	switch {
-	case in.Type == HTTPSource && in.HTTP.Format == httpsource.FormatRequest && !to.keepsRequests():
+	case in.Type == intake.HTTP && in.Server().Format == httpsource.FormatRequest && !to.keepsRequests():
 		l.Add("source.http.format", `is request, which only an HTTP sink can replay: set sink.type to "http" and `+
 			`sink.http.format to "request", or this key to "record" or "lines"`)
-	case in.Type == OTLPSource && ownFormat != "":
+	case in.Type == intake.OTLP && ownFormat != "":
 		l.Add(replayKey, "sink %s cannot deliver OTLP, because its preset %s: give it a source list without %q",
 			to.Name, ownFormat, in.Name)
-	case in.Type == OTLPSource && to.takesOnlyLogs() && (c.gets(to, in, "/v1/traces") || c.gets(to, in, "/v1/metrics")):
+	case in.Type == intake.OTLP && to.takesOnlyLogs() && (c.gets(to, in, "/v1/traces") || c.gets(to, in, "/v1/metrics")):
 		l.Add(replayKey, `sink %s would get spans or metrics, but the preset %s stores only logs: give the sink `+
 			`paths = ["/v1/logs"]`, to.Name, to.preset())
-	case in.Type == FileSource && in.File.Format == filesource.FormatJSON && ownFormat != "":
+	case in.Type == intake.File && in.file().Format == filesource.FormatJSON && ownFormat != "":
 		const key = "source.file.format" // earlier releases have started with this
 		l.Warn(l.Origin(key), key, fmt.Sprintf("is json, so every line becomes a dead letter at sink %s, whose preset %s",
 			to.Name, ownFormat))
@@ -67,11 +68,11 @@ func (c *Config) gets(to *Sink, in *Source, path string) bool {
 	return slices.ContainsFunc(c.RoutesOf(in), func(r Route) bool { return r.Has(path) && c.wants(to, r) })
 }
 
-// formOf is Source.form, except that plain lines are stored with their file, time and pod if a sink
+// FormOf is Source.form, except that plain lines are stored with their file, time and pod if a sink
 // has a use for those. They take up to about 250 bytes a line.
-func (c *Config) formOf(in *Source) opening.Form {
+func (c *Config) FormOf(in *Source) opening.Form {
 	wanted := slices.ContainsFunc(c.AllSinks(), func(s *Sink) bool { return s.selects(in.Name) && s.usesDetails(in) })
-	if wanted && in.Type == FileSource && in.File.Format == filesource.FormatLine {
+	if wanted && in.Type == intake.File && in.file().Format == filesource.FormatLine {
 		return opening.LineText
 	}
 	return in.form()
@@ -82,7 +83,7 @@ func (s *Sink) usesDetails(in *Source) bool { return s.fieldsOfLines(in).NeedsDe
 
 // missesDetails reports whether the sink would send something else for lines that are stored without their details.
 func (s *Sink) missesDetails(in *Source) bool {
-	return s.fieldsOfLines(in).Names("file") || in.File.Container && s.usesDetails(in)
+	return s.fieldsOfLines(in).Names("file") || in.file().Container && s.usesDetails(in)
 }
 
 // fieldsOfLines returns the fields that the sink reads. {file} stands for the origin that a sink adds by itself.
@@ -92,10 +93,10 @@ func (s *Sink) fieldsOfLines(in *Source) field.Template {
 	switch o := s.byType[s.Type].Options.(type) {
 	case *httpsink.Options:
 		storesLogs := s.takesOnlyLogs() || o.Preset == httpsink.PresetElasticsearch || o.Preset == httpsink.PresetSplunk
-		addsOrigin = storesLogs && in.File.Container || o.AddedFields == "all"
+		addsOrigin = storesLogs && in.file().Container || o.AddedFields == "all"
 		templates = append(slices.Collect(maps.Values(o.Labels)), o.Index)
 	case *weidasink.Options: // the hub's sinks are unknown
-		addsOrigin = in.File.Container
+		addsOrigin = in.file().Container
 	case *kafkasink.Options:
 		templates = []string{o.Topic, o.Key}
 	case *natssink.Options:

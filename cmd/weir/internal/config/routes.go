@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/otlp"
 	"github.com/weir-agent/weir/internal/setting"
@@ -30,7 +31,7 @@ type Numbers [math.MaxUint8 + 1]Route
 
 // FirstNumbers returns the numbers of a data directory that has stored none.
 func FirstNumbers() Numbers {
-	return Numbers{{Source: Socket}, {Source: HTTPSource}, {Source: FileSource}}
+	return Numbers{{Source: Socket}, {Source: intake.HTTP}, {Source: intake.File}}
 }
 
 // Used returns the numbers up to the last one that has a route.
@@ -139,7 +140,7 @@ func (c *Config) RoutesOf(in *Source) (routes []Route) {
 	var prefixes []string
 	for _, s := range c.AllSinks() {
 		if s.selects(in.Name) && !in.hasPaths() {
-			return []Route{{Source: in.Name, Form: c.formOf(in)}}
+			return []Route{{Source: in.Name, Form: c.FormOf(in)}}
 		} else if s.selects(in.Name) {
 			prefixes = append(prefixes, s.prefixes()...)
 		}
@@ -148,8 +149,8 @@ func (c *Config) RoutesOf(in *Source) (routes []Route) {
 	prefixes = slices.Compact(prefixes)
 	for _, p := range prefixes {
 		under := slices.DeleteFunc(slices.Clone(prefixes), func(q string) bool { return q == p || !isUnder(q, p) })
-		r := Route{in.Name, p, strings.Join(under, " "), c.formOf(in)}
-		if in.Type != OTLPSource ||
+		r := Route{in.Name, p, strings.Join(under, " "), c.FormOf(in)}
+		if in.Type != intake.OTLP ||
 			slices.ContainsFunc(otlp.Signals(), func(s otlp.Signal) bool { return r.Has(s.Path) }) {
 			routes = append(routes, r)
 		}

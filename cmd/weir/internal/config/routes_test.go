@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -19,7 +20,7 @@ import (
 func TestRequestsFollowTheirPaths(t *testing.T) {
 	prefixes := rapid.SliceOfN(rapid.SampledFrom([]string{"/", "/a", "/a/", "/a/b", "/a/b/c", "/ab", "/z"}), 0, 2)
 	draw := func(t *rapid.T) *Config {
-		c := &Config{Sources: []Source{{Name: "in", Type: HTTPSource}}}
+		c := &Config{Sources: []Source{{Name: "in", Type: intake.HTTP}}}
 		for _, paths := range rapid.SliceOfN(prefixes, 1, 3).Draw(t, "sinks") {
 			c.Sinks = append(c.Sinks, Sink{Paths: paths})
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/setting"
 )
@@ -43,7 +44,7 @@ func (c *Config) UpdateTo(next Config) (Update, error) {
 // running file source does not store. They all wait for the restart, because a sink's keys depend on each other.
 func (c *Config) keysThatNeedDetails(changed []string) []string {
 	for _, in := range c.atStart.AllSources() {
-		storesOnlyText := in.Type == FileSource && c.atStart.formOf(&in) == opening.Payload
+		storesOnlyText := in.Type == intake.File && c.atStart.FormOf(&in) == opening.Payload
 		misses := func(s *Sink) bool { return s.selects(in.Name) && s.missesDetails(&in) }
 		if !storesOnlyText || !slices.ContainsFunc(c.AllSinks(), misses) {
 			continue

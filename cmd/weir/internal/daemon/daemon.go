@@ -25,6 +25,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
 	"github.com/weir-agent/weir/drain/fanout"
@@ -32,7 +33,6 @@ import (
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/tally"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"
@@ -93,7 +93,7 @@ type Daemon struct {
 	// stopMetrics flushes and stops the OTLP exporter. It is nil if there is none.
 	stopMetrics func(context.Context) error
 	ingest      *ingest.Server
-	sources     intake
+	sources     intake.Intake
 	admin       *httpadmin.Server
 	quarantined quarantineCache
 	refused     refusals
@@ -228,7 +228,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		Pause:        d.pause,
 		Hold:         d.holdOf,
 		EndLinger:    d.endLinger,
-		ScanFiles:    d.sources.scanFiles,
+		ScanFiles:    d.sources.ScanFiles,
 		Records:      d.records,
 		SetAside:     d.setAside,
 		Discard:      d.discard,
@@ -243,11 +243,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
 		return err
 	}
-	d.sources.unlimited = d.unlimited
-	d.sources.lowSpace = d.wab.LowSpace
-	d.sources.data = d.data
-	d.sources.fileLost = func() { d.deliveries[0].account.Count(tally.Files, 1) }
-	if err := d.sources.open(cfg, d.routes, d.wab, d.log); err != nil {
+	if err := d.openSources(cfg); err != nil {
 		return err
 	}
 	// Open the ingest socket last, so that its existence implies that the rest is up.
@@ -258,8 +254,8 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.ingest, err = ingest.New(d.ingestConfig(cfg), appenders); err != nil {
 		return err
 	}
-	d.sources.timeLike(d.answerTimes())
-	return d.sources.openTLS(cfg.TLS, d.ingest, d.log)
+	d.sources.TimeLike(d.answerTimes())
+	return d.sources.OpenTLS(cfg.TLS, d.ingest)
 }
 
 // seal seals the active segment of every shard.
@@ -328,10 +324,10 @@ func (d *Daemon) Run(ctx context.Context) error {
 		unwatch()
 		watched.Wait()
 	}()
-	serveErrs := make(chan error, 2+len(d.sources.all))
+	serveErrs := make(chan error, 2+d.sources.Len())
 	go func() { serveErrs <- d.ingest.Serve(ctx) }()
 	go func() { serveErrs <- d.admin.Serve() }()
-	d.sources.run(ctx, serveErrs)
+	d.sources.Run(ctx, serveErrs)
 	service.ReleaseStartPages()
 	d.notifyState("READY=1")
 	watchdogCtx, stopWatchdog := context.WithCancel(context.WithoutCancel(ctx))
@@ -450,7 +446,7 @@ func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 func (d *Daemon) stopIntake(deadline time.Time) error {
 	limit, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
-	err := errors.Join(d.ingest.Shutdown(limit), d.sources.stop(limit))
+	err := errors.Join(d.ingest.Shutdown(limit), d.sources.Stop(limit))
 	if err != nil {
 		d.log.Error("some producers did not get a reply before shutdown", "error", err)
 	}
@@ -502,7 +498,7 @@ func (d *Daemon) release() error {
 			errs = append(errs, err)
 		}
 	}
-	errs = append(errs, d.sources.close())
+	errs = append(errs, d.sources.Close())
 	for _, v := range d.deliveries {
 		errs = append(errs, v.closeLetters())
 	}

@@ -452,3 +452,12 @@ func (o *outages) run(ctx context.Context) {
 		}
 	}
 }
+
+// tellBacklog lets a sink report to its hub how many records wait here.
+func (v *delivery) tellBacklog(records uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if tell := sinks.AbilitiesOf(v.sink).Backlog; tell != nil {
+		tell(records)
+	}
+}

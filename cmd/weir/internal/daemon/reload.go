@@ -83,8 +83,8 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 	d.tune(plan.Config)
 	d.applyLimits(&plan.Config)
 	defer signal(d.reloaded)
-	d.sources.certificates.watch(plan.Config.CertificateFiles())
-	if err := d.sources.reloadHubs(plan.Config); err != nil {
+	d.sources.WatchCertificates(plan.Config.CertificateFiles())
+	if err := d.sources.ReloadHubs(d.routedSources(plan.Config)); err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: source.weida keeps its peers: %w", err)
 	}
 	if plan.NewKeys != nil {

@@ -241,7 +241,7 @@ func (r rotation) testListener(t *testing.T, dir string, old, fresh *secrets) {
 		send = push
 	}
 	if r.section == "source.weida" {
-		send = func(_ string, conf *tls.Config, _ string) error { return forward(t, d.sources.hubs[0].URLs()[0], conf) }
+		send = func(_ string, conf *tls.Config, _ string) error { return forward(t, d.Status(true).Hubs[0].URL, conf) }
 	}
 	takesOnly := func(good, bad *secrets) {
 		t.Helper()

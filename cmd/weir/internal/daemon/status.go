@@ -36,7 +36,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	if owner && cfg.File != "" {
 		st.ConfigFile, _ = filepath.Abs(cfg.File) // empty if the working directory is gone
 	}
-	d.sources.describe(&st)
+	d.sources.Describe(&st)
 	if cfg.WAB.Retention > 0 {
 		bytes, since := d.wab.Retained()
 		st.Retention = &admin.Retention{Seconds: cfg.WAB.Retention.Seconds(), Bytes: bytes, Since: timeOrNil(since)}
@@ -321,10 +321,8 @@ func (d *Daemon) producers() admin.Producers {
 	for r, n := range in.Nacks {
 		p.Nacks[r.String()] = n
 	}
-	if d.sources.tls != nil {
-		p.RefusedTLS = d.sources.tls.Refused.Load()
-	}
-	times := in.AnswerTimes.Plus(d.sources.storeTimes.Times())
+	p.RefusedTLS = d.sources.RefusedTLS()
+	times := in.AnswerTimes.Plus(d.sources.StoreTimes())
 	p.AckP50Seconds, p.AckP99Seconds = times.Quantile(0.5).Seconds(), times.Quantile(0.99).Seconds()
 	for _, b := range times.Buckets {
 		p.AckBuckets = append(p.AckBuckets, admin.Bucket{Upto: b.UpTo.Seconds(), Count: b.Count})

@@ -131,7 +131,7 @@ func (d *Daemon) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 		return nil, err
 	}
 	able := sinks.AbilitiesOf(sink)
-	d.sources.downstream.add(s.Name, able, d.wab.Instance())
+	d.sources.Downstream.Add(s.Name, able, d.wab.Instance())
 	if able.Backlog != nil {
 		able.Backlog(0) // an edge connects at its first report; the next status has the figure
 	}

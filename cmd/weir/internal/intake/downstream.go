@@ -1,4 +1,4 @@
-package daemon
+package intake
 
 import (
 	"slices"
@@ -9,15 +9,15 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// downstream is what a hub needs to know about its own sinks. It is safe for concurrent use.
-type downstream struct {
+// Downstream is what a hub needs to know about its own sinks. It is safe for concurrent use.
+type Downstream struct {
 	mu    sync.Mutex
 	hops  []string
 	sinks map[string]sinks.Abilities
 }
 
-// add notes a sink that was opened for the log with that instance id.
-func (d *downstream) add(name string, able sinks.Abilities, instance uint64) {
+// Add notes a sink that was opened for the log with that instance id.
+func (d *Downstream) Add(name string, able sinks.Abilities, instance uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	hop := uplink.Hop(able.Identity, instance)
@@ -31,7 +31,7 @@ func (d *downstream) add(name string, able sinks.Abilities, instance uint64) {
 }
 
 // Hops implements weidasource.Downstream.
-func (d *downstream) Hops() []string {
+func (d *Downstream) Hops() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.hops
@@ -39,7 +39,7 @@ func (d *downstream) Hops() []string {
 
 // NeedsOrder implements weidasource.Downstream. It asks only about plain records, because edges always keep stored
 // requests and metrics in order.
-func (d *downstream) NeedsOrder() bool {
+func (d *Downstream) NeedsOrder() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, able := range d.sinks {

@@ -1,4 +1,4 @@
-package daemon
+package intake
 
 import (
 	"cmp"
@@ -23,8 +23,9 @@ type certificates struct {
 	read     time.Time
 }
 
-// watch replaces the files, and reads them.
-func (c *certificates) watch(files []expiry.File) {
+// WatchCertificates replaces the files whose expiry the status reports, and reads them.
+func (i *Intake) WatchCertificates(files []expiry.File) {
+	c := &i.certificates
 	c.reading.Lock()
 	defer c.reading.Unlock()
 	c.files = files
@@ -53,7 +54,7 @@ func (c *certificates) current(now time.Time) []expiry.Warning {
 }
 
 // expiringCertificates returns those of the configuration and of the connected edges, the most urgent first.
-func (i *intake) expiringCertificates(now time.Time) (all []admin.Certificate) {
+func (i *Intake) expiringCertificates(now time.Time) (all []admin.Certificate) {
 	warnings := i.certificates.current(now)
 	for _, h := range i.hubs {
 		warnings = append(warnings, h.Peers().Expiring(now)...)

@@ -1,29 +1,45 @@
-package daemon
+package intake
 
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sources/filesource"
 )
 
+func formOfFile(o *filesource.Options) opening.Form {
+	if o.Format == filesource.FormatJSON {
+		return opening.FileLine
+	}
+	return opening.Payload
+}
+
+// addFileInput leaves it to followFiles to open the source.
+func addFileInput(h host, o filesource.Options) (opened, error) {
+	if h.Form == opening.LineText {
+		o.Format = filesource.FormatJSON
+	}
+	h.intake.fileInputs = append(h.intake.fileInputs, filesource.Input{Name: h.Name, Options: o, Log: h.Route("")})
+	return opened{}, nil
+}
+
 // followFiles opens the file sources, which share their positions and one reader.
-func (i *intake) followFiles(cfg config.Config, inputs []filesource.Input, log *slog.Logger) (err error) {
+func (i *Intake) followFiles(inputs []filesource.Input) (err error) {
 	if len(inputs) == 0 {
 		return nil
 	}
+	log := i.Logger
 	shared := &inputs[0].Options
 	shared.Observer = filesource.Observer{
 		Failed:  func(err error) { log.Warn("cannot follow files; retrying", "error", err) },
 		Problem: func(text string) { log.Warn("a path is not being followed", "reason", text) },
 		Lost: func(l filesource.Loss) { // the message has the path, so that the log's limiter drops none
 			log.Warn(l.String(), "file", l.Path, "read_until", l.Offset, "known_lost_bytes", l.Bytes)
-			i.fileLost()
+			i.FileLost()
 		},
 		Reread: func(name string) {
 			log.Warn("reading a file from its beginning, although it may be a copy of stored lines", "file", name)
@@ -33,13 +49,8 @@ func (i *intake) followFiles(cfg config.Config, inputs []filesource.Input, log *
 				"file", path)
 		},
 	}
-	shared.LowSpace = i.lowSpace
-	shared.Own = slices.Clone(shared.Own)
-	for _, sink := range cfg.AllSinks() {
-		if sink.Type == "file" {
-			shared.Own = append(shared.Own, sink.Target())
-		}
-	}
+	shared.LowSpace = i.Log.LowSpace
+	shared.Own = slices.Concat(shared.Own, i.SinkFiles)
 	if i.files, err = filesource.NewShared(inputs...); err != nil {
 		return err
 	}
@@ -50,8 +61,8 @@ func (i *intake) followFiles(cfg config.Config, inputs []filesource.Input, log *
 	return nil
 }
 
-// scanFiles implements admin.Options.ScanFiles.
-func (i *intake) scanFiles(ctx context.Context) error {
+// ScanFiles implements admin.Options.ScanFiles.
+func (i *Intake) ScanFiles(ctx context.Context) error {
 	if i.files == nil {
 		return nil
 	}
@@ -59,7 +70,7 @@ func (i *intake) scanFiles(ctx context.Context) error {
 }
 
 // fileStatus describes the file sources. It returns nil if there is none.
-func (i *intake) fileStatus() *admin.FileSource {
+func (i *Intake) fileStatus() *admin.FileSource {
 	if i.files == nil {
 		return nil
 	}

@@ -1,20 +1,16 @@
-package daemon
+package intake
 
 import (
 	"cmp"
 	"errors"
-	"log/slog"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/weidasource"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sources"
-	"github.com/weir-agent/weir/wab"
 )
 
 // hub is a weida source.
@@ -24,41 +20,44 @@ type hub struct {
 	*weidasource.Source
 }
 
-func (i *intake) openHub(in config.Source, to *wab.Log, route func(path string) sources.Log, log *slog.Logger) error {
-	e := i.addEntrance(in.Name, in.Type, log)
-	s, err := weidasource.New(in.Weida, weidasource.Hub{
-		Name: in.Name, Log: to.Writable()[0], Data: i.data, MaxBytes: to.MaxBytes, Downstream: &i.downstream,
-		Route: route, Logger: i.unlimited,
+func openHub(h host, o weidasource.Options) (opened, error) {
+	i := h.intake
+	s, err := weidasource.New(o, weidasource.Hub{
+		Name: h.Name, Log: i.Log.Writable()[0], Data: i.Data, MaxBytes: i.Log.MaxBytes, Downstream: &i.Downstream,
+		Route: h.Route, Logger: i.Unlimited,
 		Trouble: func(reason string) { // nothing is lost: the edge or the queue keeps what is not taken
-			log.Warn("records of other weirs are not being taken", "source", in.Name, "error", reason)
-			e.note(reason, true, time.Now())
+			i.Logger.Warn("records of other weirs are not being taken", "source", h.Name, "error", reason)
+			h.entrance.note(reason, true, time.Now())
 		},
 	})
 	if err != nil {
-		return err
+		return opened{}, err
 	}
-	e.hub = s
-	e.listen = cmp.Or(strings.Join(slices.Concat(in.Weida.Listen, in.Weida.WebListen), " "), "a queue")
-	i.all = append(i.all, s)
-	i.hubs = append(i.hubs, hub{name: in.Name, consumes: in.Weida.URL != "", Source: s})
-	log.Info("accepting records over weida", "url", strings.Join(s.URLs(), ","), "key", s.Key(), "source", in.Name)
-	return nil
+	i.hubs = append(i.hubs, hub{name: h.Name, consumes: o.URL != "", Source: s})
+	i.Logger.Info("accepting records over weida", "url", strings.Join(s.URLs(), ","), "key", s.Key(), "source", h.Name)
+	listen := cmp.Or(strings.Join(slices.Concat(o.Listen, o.WebListen), " "), "a queue")
+	return opened{source: s, listen: listen, count: func(st *admin.SourceState) {
+		n := s.Stats()
+		st.Records = n.Records
+		st.HTTPSource = admin.HTTPSource{Connections: n.Connections, Stored: n.Stored, Refused: n.Refused, Busy: n.Postponed}
+	}}, nil
 }
 
-// reloadHubs applies the peers of cfg. It reads their CA files again, even if no key has changed.
-func (i *intake) reloadHubs(cfg config.Config) error {
+// ReloadHubs applies the peers of the hubs among all. It reads their CA files again, even if no key has changed.
+func (i *Intake) ReloadHubs(all []Source) error {
 	var errs []error
-	for _, in := range cfg.AllSources() {
+	for _, in := range all {
+		o, isHub := in.Options.(*weidasource.Options)
 		for _, h := range i.hubs {
-			if h.name == in.Name {
-				errs = append(errs, h.Reload(in.Weida))
+			if isHub && h.name == in.Name {
+				errs = append(errs, h.Reload(*o))
 			}
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (i *intake) hubStates() (all []admin.Hub) {
+func (i *Intake) hubStates() (all []admin.Hub) {
 	for _, h := range i.hubs {
 		state := admin.Hub{
 			Source: h.name, Key: h.Key(), URL: strings.Join(h.URLs(), ","), Consumes: h.consumes, Edges: []admin.Edge{},
@@ -92,13 +91,4 @@ func concern(e admin.Edge) uint64 {
 		return *e.Backlog
 	}
 	return 0
-}
-
-// tellBacklog lets a sink report to its hub how many records wait here.
-func (v *delivery) tellBacklog(records uint64) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if tell := sinks.AbilitiesOf(v.sink).Backlog; tell != nil {
-		tell(records)
-	}
 }

@@ -1,4 +1,4 @@
-package daemon
+package intake
 
 import (
 	"log/slog"
@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/condition"
-	"github.com/weir-agent/weir/internal/weidasource"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sources/httpsource"
 )
@@ -16,8 +14,7 @@ import (
 // entrance is something that senders connect to. It remembers why it last turned one away.
 type entrance struct {
 	name, kind, listen string
-	requests           *httpsource.Source  // nil for producers
-	hub                *weidasource.Source // nil unless other weirs send here
+	count              func(*admin.SourceState) // see opened
 	log                *slog.Logger
 
 	mu      sync.Mutex
@@ -43,7 +40,7 @@ func isRefusing(last *admin.Refusal, now time.Time) bool {
 	if last == nil || last.Temporary || last.Unrouted {
 		return false
 	}
-	return now.Sub(last.Time) < condition.RefusalShown
+	return now.Sub(last.Time) < admin.RefusalShown
 }
 
 // refusedRequest implements httpsource.Options.Refused.
@@ -80,17 +77,8 @@ func (e *entrance) observe(total uint64, reason string, temporary bool) {
 
 func (e *entrance) status(now time.Time) admin.SourceState {
 	st := admin.SourceState{Name: e.name, Type: e.kind}
-	if e.hub != nil {
-		s := e.hub.Stats()
-		st.Records = s.Records
-		st.HTTPSource = admin.HTTPSource{Connections: s.Connections, Stored: s.Stored, Refused: s.Refused, Busy: s.Postponed}
-	}
-	if e.requests != nil {
-		s := e.requests.Stats()
-		st.Records, st.HTTPSource = s.Records, admin.HTTPSource{
-			Connections: s.Open, Stored: s.Stored, Refused: s.Refused, Failed: s.Failed, Busy: s.Busy,
-			MemoryBytes: s.MemoryBytes, Deduplicated: s.Deduplicated,
-		}
+	if e.count != nil {
+		e.count(&st)
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
