@@ -3,7 +3,7 @@
 export GO ?= go
 BIN := bin
 DATA ?= weir-data
-GUARDED := ./internal/compattest $(dir $(wildcard ./cmd/*/internal/*/compat_test.go))
+GUARDED := ./internal/test/compattest $(dir $(wildcard ./cmd/*/internal/*/compat_test.go))
 GOFUMPT := mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
@@ -60,7 +60,7 @@ test-short: go-version ## run the quick tests, without those of the binaries
 	$(GO) test -short ./...
 
 test: go-version ## test every Go package and the binaries, with nothing but Go (PACKAGES=./wab selects)
-	@$(GO) run ./internal/testrun $(GO) test -json $(TEST_FLAGS) -short -parallel 4 $(or $(PACKAGES),./...)
+	@$(GO) run ./internal/test/cmd/testrun $(GO) test -json $(TEST_FLAGS) -short -parallel 4 $(or $(PACKAGES),./...)
 
 test-all: test ## run make test, test-full, test-race, test-cluster, test-wine and clients
 	@$(MAKE) --no-print-directory test-others
@@ -99,11 +99,11 @@ test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-
 	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers ./cmd/weir \
 		-run '^Test(LedgerOf|PowerCut|KilledAtRandomMoments|DocumentsWork)'
 	CI=true $(TEST) -parallel 4 -tags cluster,servers ./cmd/weida -run '^Test(Cluster|ConnectorsWithServers)$$/trials'
-	$(TEST) ./internal/compattest
+	$(TEST) ./internal/test/compattest
 	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
 
 test-releases: build test-differential ## run test-differential, and each release's examples against this build (as root)
-	internal/released/examples.py $(RELEASES)
+	internal/test/released/examples.py $(RELEASES)
 
 test-differential: sinks-servers receivers-servers ## compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
 	CI=true $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir -run '^TestReleasesDeliverTheSame$$' \
@@ -113,7 +113,7 @@ prerelease: ## run all that CI leaves out, before a version is finished (Debian,
 	.ci/prerelease
 
 planted: ## plant bugs one at a time, and list those that no short test notices (ARGS="-seed 2 -count 100")
-	$(GO) run ./internal/plant $(ARGS)
+	$(GO) run ./internal/test/cmd/plant $(ARGS)
 
 # With these flags, vet shares its compiled packages with the release. The FUSE library has no 32-bit build, which
 # leaves out disktest, and cmd/weir itself with its end-to-end tests.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab/record"
 )
 

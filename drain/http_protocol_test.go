@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // slowBody reads a megabyte a second.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

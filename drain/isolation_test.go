@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/blame"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"

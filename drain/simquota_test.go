@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 )
 

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"

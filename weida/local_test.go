@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport/localtransport"

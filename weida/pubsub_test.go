@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"

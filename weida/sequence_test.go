@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/sendqueue"
 	"github.com/weir-agent/weir/weida/session"

@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/weida"
 )
 

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // network is a bridge with one network namespace per machine. It can drop packets between them.

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // A release's backup is restored whole. A backup of the result has the same records, which covers
@@ -22,7 +22,7 @@ import (
 func TestClusterRestoresGoldenBackup(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
-	const golden = "../../internal/released/testdata/5388857-backup"
+	const golden = "../../internal/test/released/testdata/5388857-backup"
 	var want brokerapi.Messages
 	text, err := os.ReadFile(filepath.Join(golden, "want.json"))
 	if err == nil {

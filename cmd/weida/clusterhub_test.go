@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 func TestClusterCarriesRecordsToAHub(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // site is a cluster under load, on which a test follows docs/cluster.md. Its queue /orders has clients with a

@@ -17,10 +17,10 @@ import (
 
 	"github.com/weir-agent/weir/internal/connectors/socket"
 	"github.com/weir-agent/weir/internal/connectors/zeromq"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/ledger"
-	"github.com/weir-agent/weir/internal/testaddr"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida/connector"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/weida"
 	queues "github.com/weir-agent/weir/weida/broker"
 )

@@ -17,8 +17,8 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

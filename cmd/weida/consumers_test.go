@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // TestConsumerBehaviour holds the consumers of all clients to one behaviour. It tests the Go client, or the

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // A power cut can drop a new directory, with every confirmed message in it, unless its parent was

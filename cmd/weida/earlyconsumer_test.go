@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/weida"
 )
 

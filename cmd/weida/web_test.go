@@ -20,10 +20,10 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/ledger"
-	"github.com/weir-agent/weir/internal/testaddr"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
-	"github.com/weir-agent/weir/internal/testaddr"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // adviceCase causes a condition at a site with one sink, and follows its remedy.

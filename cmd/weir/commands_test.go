@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 func outputOf(t *testing.T, cmd *exec.Cmd, stdin string) string {

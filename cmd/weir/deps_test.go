@@ -55,15 +55,15 @@ var edges = map[string][]string{
 		"internal/storedhttp", "wab/record", "github.com/tidwall/gjson",
 		"go.opentelemetry.io/proto/slim/otlp/...", "google.golang.org/protobuf/...",
 	},
-	"internal/testaddr":   {"internal/launch"}, // for tests only, like testclock
-	"internal/testclock":  {"internal/launch/launchtest"},
-	"internal/testtier":   {},
-	"internal/units":      {},
-	"internal/secretfile": {},
-	"internal/secret":     {"internal/secretfile", "internal/setting"},
-	"internal/released":   {}, // only tests
-	"internal/socketpath": {"github.com/BurntSushi/toml"},
-	"internal/setting":    {"internal/units", "github.com/BurntSushi/toml"},
+	"internal/test/testaddr":  {"internal/test/launch"}, // for tests only, like testclock
+	"internal/test/testclock": {"internal/test/launchtest"},
+	"internal/test/testtier":  {},
+	"internal/units":          {},
+	"internal/secretfile":     {},
+	"internal/secret":         {"internal/secretfile", "internal/setting"},
+	"internal/test/released":  {}, // only tests
+	"internal/socketpath":     {"github.com/BurntSushi/toml"},
+	"internal/setting":        {"internal/units", "github.com/BurntSushi/toml"},
 
 	"internal/opening": {
 		"internal/batchhash", "internal/field",
@@ -80,21 +80,21 @@ var edges = map[string][]string{
 	},
 
 	// The harness of tests and benchmarks.
-	"internal/setting/settingtest": {"internal/setting"},
-	"internal/secret/secrettest":   {"internal/setting"},
+	"internal/test/settingtest": {"internal/setting"},
+	"internal/test/secrettest":  {"internal/setting"},
 
-	"internal/chart":     {},
-	"internal/plant":     {},
-	"internal/sweeptest": {"wab/vfs", "wab/vfs/vfstest"},
-	"internal/testrun":   {"internal/ownership", "internal/testtier"},
-	"internal/compattest": {
-		"internal/launch/launchtest", "internal/setting", "github.com/spf13/cobra", "github.com/spf13/pflag",
+	"internal/test/chart":       {},
+	"internal/test/cmd/plant":   {},
+	"internal/test/sweeptest":   {"wab/vfs", "wab/vfs/vfstest"},
+	"internal/test/cmd/testrun": {"internal/ownership", "internal/test/testtier"},
+	"internal/test/compattest": {
+		"internal/test/launchtest", "internal/setting", "github.com/spf13/cobra", "github.com/spf13/pflag",
 	},
-	"internal/sampledata":        {},
-	"internal/relay":             {},
-	"internal/ledger":            {},
-	"internal/launch":            {},
-	"internal/launch/launchtest": {"golang.org/x/sys/unix", "internal/launch", "internal/testtier", "golang.org/x/sys/windows"},
+	"internal/test/sampledata": {},
+	"internal/test/relay":      {},
+	"internal/test/ledger":     {},
+	"internal/test/launch":     {},
+	"internal/test/launchtest": {"golang.org/x/sys/unix", "internal/test/launch", "internal/test/testtier", "golang.org/x/sys/windows"},
 
 	"ingest/frame": {"wab/record", "github.com/klauspost/crc32"},
 	"ingest": {
@@ -139,7 +139,7 @@ var edges = map[string][]string{
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
 	},
 	"sinks/httpsink/receivertest": {
-		"internal/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
+		"internal/test/testaddr", "sinks/sinktest", // not the sink itself: its test runs the weir program
 	},
 	"sinks/otlpsink": {
 		"go.opentelemetry.io/proto/slim/otlp/...",
@@ -157,8 +157,8 @@ var edges = map[string][]string{
 		"internal/field", "wab/record", "weida", "weida/web", "golang.org/x/sync/semaphore",
 	},
 	"sinks/sinktest": {
-		"internal/sampledata",
-		"internal/launch", "internal/testaddr", "internal/testtier", "sinks", "wab/record", "go.uber.org/goleak",
+		"internal/test/sampledata",
+		"internal/test/launch", "internal/test/testaddr", "internal/test/testtier", "sinks", "wab/record", "go.uber.org/goleak",
 	},
 	"sinks/setup": {"internal/secret", "internal/setting", "golang.org/x/sys/unix"},
 	"sinks/internal/auth": {
@@ -181,7 +181,7 @@ var edges = map[string][]string{
 		"internal/setting", "wab/record", "github.com/tidwall/gjson",
 	},
 	"sinks/internal/sqlsink/sqltest": {
-		"internal/launch", "internal/launch/launchtest", "sinks", "sinks/sinktest",
+		"internal/test/launch", "internal/test/launchtest", "sinks", "sinks/sinktest",
 	},
 	"sinks/natssink": {
 		"internal/field",
@@ -190,7 +190,7 @@ var edges = map[string][]string{
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/nats-io/nats.go/...",
 		"github.com/nats-io/nkeys",
 	},
-	"sinks/natssink/natstest": {"internal/testaddr", "sinks/sinktest", "github.com/nats-io/nats.go/..."},
+	"sinks/natssink/natstest": {"internal/test/testaddr", "sinks/sinktest", "github.com/nats-io/nats.go/..."},
 	"sinks/kafkasink": {
 		"internal/field",
 		"sinks/internal/renew",
@@ -200,7 +200,7 @@ var edges = map[string][]string{
 		"github.com/twmb/franz-go/pkg/kmsg", "github.com/twmb/franz-go/pkg/sasl/...",
 	},
 	"sinks/kafkasink/kafkatest": {
-		"internal/testaddr", "internal/testtier", "sinks/sinktest", "github.com/twmb/franz-go/pkg/kerr",
+		"internal/test/testaddr", "internal/test/testtier", "sinks/sinktest", "github.com/twmb/franz-go/pkg/kerr",
 		"github.com/twmb/franz-go/pkg/kgo", "github.com/twmb/franz-go/pkg/kmsg",
 	},
 	"sinks/pgsink": {
@@ -217,7 +217,7 @@ var edges = map[string][]string{
 		"internal/setting", "sinks", "sinks/setup", "wab/record", "github.com/ClickHouse/clickhouse-go/v2/...",
 	},
 	"sinks/clickhousesink/clickhousetest": {
-		"internal/testaddr", "sinks/sinktest",
+		"internal/test/testaddr", "sinks/sinktest",
 		"github.com/ClickHouse/clickhouse-go/v2/...",
 	},
 	"sinks/mysqlsink": {
@@ -227,8 +227,8 @@ var edges = map[string][]string{
 		"internal/setting", "sinks", "sinks/setup", "wab/record",
 		"github.com/go-sql-driver/mysql",
 	},
-	"sinks/mysqlsink/mysqltest": {"internal/testaddr", "sinks/sinktest", "github.com/go-sql-driver/mysql"},
-	"sinks/pgsink/pgtest":       {"internal/testaddr", "internal/testtier", "sinks/sinktest", "github.com/jackc/pgx/v5"},
+	"sinks/mysqlsink/mysqltest": {"internal/test/testaddr", "sinks/sinktest", "github.com/go-sql-driver/mysql"},
+	"sinks/pgsink/pgtest":       {"internal/test/testaddr", "internal/test/testtier", "sinks/sinktest", "github.com/jackc/pgx/v5"},
 	"sinks/s3sink": {
 		"wab/record",
 		"sinks/internal/renew",
@@ -238,7 +238,7 @@ var edges = map[string][]string{
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
 	},
 	"sinks/s3sink/s3test": {
-		"internal/testaddr", "sinks/sinktest", "github.com/aws/aws-sdk-go-v2/...",
+		"internal/test/testaddr", "sinks/sinktest", "github.com/aws/aws-sdk-go-v2/...",
 		"github.com/klauspost/compress/gzip", "github.com/klauspost/compress/zstd",
 	},
 
@@ -463,7 +463,7 @@ var edges = map[string][]string{
 		"ingest/frame", "wab", "wab/quarantine", "wab/record", "wab/segfile", "wab/vfs", "drain/deadletter",
 		"github.com/spf13/cobra", "github.com/schollz/progressbar/v3", "golang.org/x/term",
 	},
-	"cmd/weir/internal/demo": {"internal/ledger", "internal/launch", "clients/go"},
+	"cmd/weir/internal/demo": {"internal/test/ledger", "internal/test/launch", "clients/go"},
 	"cmd/weir/internal/docgen": {
 		"cmd/weir/internal/cli", "cmd/weir/internal/config", "cmd/weir/internal/metrics", "internal/setting",
 		"cmd/internal/reference",
@@ -506,7 +506,7 @@ var edges = map[string][]string{
 
 	"cmd/weir-bench": {"cmd/weir-bench/internal/cli"},
 	"cmd/weir-bench/internal/load": {
-		"internal/sampledata",
+		"internal/test/sampledata",
 		"ingest/frame", "wab/record", "github.com/HdrHistogram/hdrhistogram-go",
 		"golang.org/x/sys/unix",
 	},
@@ -515,58 +515,58 @@ var edges = map[string][]string{
 		"github.com/klauspost/crc32", "github.com/HdrHistogram/hdrhistogram-go", "golang.org/x/sys/unix",
 	},
 	"cmd/weir-bench/internal/compare": {
-		"internal/sampledata",
+		"internal/test/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "ingest/frame", "wab/record",
 		"golang.org/x/sys/unix",
 	},
-	"cmd/weir-bench/internal/proc": {"internal/launch", "golang.org/x/sys/unix"},
+	"cmd/weir-bench/internal/proc": {"internal/test/launch", "golang.org/x/sys/unix"},
 	"cmd/weir-bench/internal/streams": {
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida", "weida/transport",
 		"weida/transport/quictransport", "weida/web", "weida/wire", "github.com/HdrHistogram/hdrhistogram-go",
 	},
-	"cmd/weir-bench/internal/report": {"internal/chart", "cmd/weir-bench/internal/load"},
+	"cmd/weir-bench/internal/report": {"internal/test/chart", "cmd/weir-bench/internal/load"},
 	// Imports wab for the store's options.
 	"cmd/weir-bench/internal/forward": {
-		"internal/sampledata",
+		"internal/test/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "weida",
 		"weida/broker", "weida/broker/wabstore", "wab",
 	},
 	"cmd/weir-bench/internal/chaos": {
 		"cmd/weir-bench/internal/endpoint",
-		"internal/launch", "clients/go", "cmd/weir-bench/internal/proc", "wab", "weida", "weida/broker",
+		"internal/test/launch", "clients/go", "cmd/weir-bench/internal/proc", "wab", "weida", "weida/broker",
 		"weida/broker/wabstore", "weida/queue",
-		"internal/ledger", "golang.org/x/sys/unix", "golang.org/x/time/rate",
+		"internal/test/ledger", "golang.org/x/sys/unix", "golang.org/x/time/rate",
 	},
 	"cmd/weir-bench/internal/outage": {
-		"internal/chart", "cmd/weir-bench/internal/forward", "weida/queue",
-		"internal/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
+		"internal/test/chart", "cmd/weir-bench/internal/forward", "weida/queue",
+		"internal/test/launch", "cmd/weir-bench/internal/proc", "sinks", "sinks/weidasink", "wab/record", "weida",
 	},
 	"cmd/weir-bench/internal/uplinks": {
 		"clients/go",
-		"internal/sampledata",
+		"internal/test/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "cmd/weir-bench/internal/report",
-		"internal/launch", "internal/relay", "internal/uplink", "weida",
+		"internal/test/launch", "internal/test/relay", "internal/uplink", "weida",
 	},
 	"cmd/weir-bench/internal/endpoint": {},
 	"cmd/weir-bench/internal/simulate": {},
 	"cmd/weir-bench/internal/quota": {
-		"clients/go", "cmd/weir-bench/internal/endpoint", "cmd/weir-bench/internal/proc", "internal/launch",
+		"clients/go", "cmd/weir-bench/internal/endpoint", "cmd/weir-bench/internal/proc", "internal/test/launch",
 	},
 	"cmd/weir-bench/internal/trouble": {
 		"cmd/weir-bench/internal/endpoint",
-		"clients/go", "cmd/weir-bench/internal/proc", "internal/launch",
+		"clients/go", "cmd/weir-bench/internal/proc", "internal/test/launch",
 	},
 	"cmd/weir-bench/internal/agents": {
 		"clients/go",
-		"cmd/weir-bench/internal/endpoint", "internal/sampledata",
+		"cmd/weir-bench/internal/endpoint", "internal/test/sampledata",
 		"cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc", "cmd/weir-bench/internal/report",
-		"internal/launch", "github.com/HdrHistogram/hdrhistogram-go", "golang.org/x/sync/errgroup",
+		"internal/test/launch", "github.com/HdrHistogram/hdrhistogram-go", "golang.org/x/sync/errgroup",
 		"go.opentelemetry.io/proto/slim/otlp/...", "google.golang.org/protobuf/proto",
 	},
 	"cmd/weir-bench/internal/cli": {
-		"cmd/weir-bench/internal/endpoint", "internal/sampledata",
-		"cmd/weir-bench/internal/uplinks", "internal/relay",
-		"internal/launch",
+		"cmd/weir-bench/internal/endpoint", "internal/test/sampledata",
+		"cmd/weir-bench/internal/uplinks", "internal/test/relay",
+		"internal/test/launch",
 		"cmd/weir-bench/internal/baseline", "cmd/weir-bench/internal/chaos", "cmd/weir-bench/internal/compare",
 		"cmd/weir-bench/internal/forward", "cmd/weir-bench/internal/load", "cmd/weir-bench/internal/proc",
 		"cmd/weir-bench/internal/outage", "cmd/weir-bench/internal/report", "cmd/weir-bench/internal/agents",
@@ -648,7 +648,7 @@ func TestImports(t *testing.T) {
 			if !allowed(table, imp) {
 				t.Errorf("package %s imports %s, which the table does not allow", name, imp)
 			}
-			if strings.HasSuffix(imp, "test") && !strings.HasSuffix(name, "test") && name != "internal/testclock" {
+			if strings.HasSuffix(imp, "test") && !strings.HasSuffix(name, "test") && name != "internal/test/testclock" {
 				t.Errorf("package %s imports the test package %s", name, imp)
 			}
 		}

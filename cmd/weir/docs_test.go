@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"

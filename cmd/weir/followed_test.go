@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // followed is a directory of logs and a daemon that follows them.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // fileSystem is a type of file system that can be created in an image file.

@@ -15,9 +15,9 @@ import (
 	"testing"
 
 	weir "github.com/weir-agent/weir/clients/go"
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 )
 
 // testFleet is the weirs and brokers of one test.

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 const nginxStreamModule = "/usr/lib/nginx/modules/ngx_stream_module.so"

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 var (

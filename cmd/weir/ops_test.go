@@ -19,8 +19,8 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // weirOn runs a weir command against the data directory dir, and returns its output.

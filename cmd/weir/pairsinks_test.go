@@ -20,8 +20,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"

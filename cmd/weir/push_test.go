@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/ledger"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -16,8 +16,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 )
 
 // lossyProxy forwards requests but drops the first response for each key, so weir sends every

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	weir "github.com/weir-agent/weir/clients/go"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // removals lists what a temp file cleaner or a careless operator might delete while the daemon

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // A number goes to another source only when no waiting record and no dead letter has it.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/test/ledger"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"

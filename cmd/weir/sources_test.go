@@ -18,8 +18,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 )
 
 // TestRequestsSurviveKills kills weir while clients send HTTP requests. Every request that

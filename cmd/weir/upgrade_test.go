@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // previousRelease is the newest commit that has been deployed. Update it with each release.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/sweeptest"
+	"github.com/weir-agent/weir/internal/test/sweeptest"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )

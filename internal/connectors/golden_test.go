@@ -11,7 +11,7 @@ import (
 type goldenNotes struct{ Notes }
 
 func (goldenNotes) Load(context.Context) (string, error) {
-	text, err := os.ReadFile("../released/testdata/97b3ac6d-subscribed/connector-sensors")
+	text, err := os.ReadFile("../test/released/testdata/97b3ac6d-subscribed/connector-sensors")
 	return string(text), err
 }
 

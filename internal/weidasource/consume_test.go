@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/wab"

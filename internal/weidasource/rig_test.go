@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch"
 	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/weidasink"

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/sweeptest"
+	"github.com/weir-agent/weir/internal/test/sweeptest"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )

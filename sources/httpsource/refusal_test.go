@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 func TestQueriesGetAnError(t *testing.T) {

@@ -3,7 +3,7 @@ package cursorfile_test
 import (
 	"testing"
 
-	"github.com/weir-agent/weir/internal/sweeptest"
+	"github.com/weir-agent/weir/internal/test/sweeptest"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"

@@ -11,7 +11,7 @@ import (
 	"github.com/quic-go/webtransport-go"
 	"go.uber.org/goleak"
 
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
 )
 

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 
 	weir "github.com/weir-agent/weir/clients/go"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/sinktest"

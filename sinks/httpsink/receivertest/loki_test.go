@@ -12,7 +12,7 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/sinktest"

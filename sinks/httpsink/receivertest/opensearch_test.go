@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/sinktest"

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/ledger"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 var receivers = []struct {

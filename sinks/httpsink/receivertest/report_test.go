@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/chart"
-	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/test/chart"
+	"github.com/weir-agent/weir/internal/test/ledger"
 )
 
 // report collects the results of the scenarios. It is safe for concurrent use.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -25,7 +25,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

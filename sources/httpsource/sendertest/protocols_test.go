@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // protocol describes how a program sends events, according to its documentation.

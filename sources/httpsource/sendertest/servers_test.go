@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )

@@ -5,7 +5,7 @@ package brokerd
 import (
 	"testing"
 
-	"github.com/weir-agent/weir/internal/compattest"
+	"github.com/weir-agent/weir/internal/test/compattest"
 )
 
 func TestCompatibleClusterRoutes(t *testing.T) {

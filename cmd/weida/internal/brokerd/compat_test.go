@@ -3,7 +3,7 @@ package brokerd
 import (
 	"testing"
 
-	"github.com/weir-agent/weir/internal/compattest"
+	"github.com/weir-agent/weir/internal/test/compattest"
 )
 
 func TestCompatibleSettings(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/setting/settingtest"
+	"github.com/weir-agent/weir/internal/test/settingtest"
 )
 
 func TestEverySettingTakesEffectOrIsRefused(t *testing.T) {

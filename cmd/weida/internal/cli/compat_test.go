@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/internal/compattest"
+	"github.com/weir-agent/weir/internal/test/compattest"
 )
 
 func TestCompatibleCommands(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 )
 
 // line returns the log's next event as a line of size bytes. A mark and a stamp of zero overwrite its time.

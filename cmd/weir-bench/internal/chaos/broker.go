@@ -12,8 +12,8 @@ import (
 	"syscall"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/ledger"
 )
 
 // brokerSinkConfig configures weir to deliver to the broker.

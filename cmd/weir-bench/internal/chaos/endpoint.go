@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
-	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/test/ledger"
 )
 
 // httpSinkConfig configures weir to deliver to the HTTP endpoint.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/test/ledger"
 )
 
 // nameOf returns the name that a payload has in the ledger: its number. A corrupt payload gets a

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/forward"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/outage"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // backlogSample is the number of messages that are consumed after each restart.

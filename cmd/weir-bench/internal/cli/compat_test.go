@@ -4,7 +4,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/compattest"
+	"github.com/weir-agent/weir/internal/test/compattest"
 )
 
 func TestCompatibleCommands(t *testing.T) {

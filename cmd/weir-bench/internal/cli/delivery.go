@@ -17,7 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/uplinks"
-	"github.com/weir-agent/weir/internal/relay"
+	"github.com/weir-agent/weir/internal/test/relay"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 )
 
 // System is a system that stores and acknowledges records.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 )
 
 // syncProducer is a producer with one request in flight.

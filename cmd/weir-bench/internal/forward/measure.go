@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 )

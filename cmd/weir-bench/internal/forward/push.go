@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"

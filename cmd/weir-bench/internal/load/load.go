@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 	"github.com/weir-agent/weir/wab/record"
 )
 

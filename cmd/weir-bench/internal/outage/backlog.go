@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/forward"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // BacklogOptions describes a run of Backlog.

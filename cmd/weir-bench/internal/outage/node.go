@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // node is a `weida broker run` with a [cluster] section.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/weida"
 )
 

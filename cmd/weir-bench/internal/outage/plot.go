@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/weir-agent/weir/internal/chart"
+	"github.com/weir-agent/weir/internal/test/chart"
 )
 
 // Plot draws each run's request rate over time as SVG.

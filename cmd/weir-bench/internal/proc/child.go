@@ -10,7 +10,7 @@ import (
 	"os"
 	"os/exec"
 
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // Child is a child process that runs this binary and calls ServeParent. It is not safe for

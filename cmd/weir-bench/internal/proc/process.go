@@ -10,7 +10,7 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // command returns a command that runs in its own process group. Ctrl-C does not reach it, so the

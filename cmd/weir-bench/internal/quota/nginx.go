@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // nginxConfig proxies to a backend, because a return directive would answer before limit_req applies.

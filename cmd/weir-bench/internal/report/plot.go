@@ -5,7 +5,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/chart"
+	"github.com/weir-agent/weir/internal/test/chart"
 )
 
 // Bars draws each case's rate as an SVG bar chart. Cases named "group: name" are grouped and scaled

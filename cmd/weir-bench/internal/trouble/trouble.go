@@ -17,7 +17,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // Case is a backlog and an endpoint.

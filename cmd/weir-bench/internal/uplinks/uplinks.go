@@ -15,9 +15,9 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/relay"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/relay"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 )
 
 // Way is a way up from an edge.

@@ -11,8 +11,8 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/sampledata"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/sampledata"
 )
 
 const (

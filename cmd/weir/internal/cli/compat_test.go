@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/compattest"
+	"github.com/weir-agent/weir/internal/test/compattest"
 )
 
 func TestCompatibleCommands(t *testing.T) {

@@ -24,13 +24,13 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/daemon"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/wab"
 )
 
-// goldens holds data directories that releases wrote. internal/released/doc.go describes them.
-const goldens = "../../../../internal/released/testdata"
+// goldens holds data directories that releases wrote. internal/test/released/doc.go describes them.
+const goldens = "../../../../internal/test/released/testdata"
 
 // golden is a want.json: what the release itself read from the directory.
 type golden struct {

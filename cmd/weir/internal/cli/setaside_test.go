@@ -13,7 +13,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // pickyDaemon runs a daemon whose endpoint answers 400 to a request with "bad" in it, and pushes

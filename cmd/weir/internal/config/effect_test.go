@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/setting/settingtest"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/settingtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 func TestEverySettingTakesEffectOrIsRefused(t *testing.T) {

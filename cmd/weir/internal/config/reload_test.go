@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 type keys map[string]string

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/sweeptest"
+	"github.com/weir-agent/weir/internal/test/sweeptest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
@@ -81,7 +81,7 @@ func TestALetterLeavesItsStoreOnlyOnceAnotherHasIt(t *testing.T) {
 
 func TestSkippedRecordsLeaveTheQuarantineOnlyOnceASinkHasThem(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.CopyFS(dir, os.DirFS("../../../../internal/released/testdata/ab25f500-skipped/data")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS("../../../../internal/test/released/testdata/ab25f500-skipped/data")); err != nil {
 		t.Fatal(err)
 	}
 	data, err := vfs.OpenDir(dir)

@@ -24,10 +24,10 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/secret/secrettest"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/internal/testaddr"
+	"github.com/weir-agent/weir/internal/test/secrettest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/sinktest"
 	"github.com/weir-agent/weir/weida"
 )

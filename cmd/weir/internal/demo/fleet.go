@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/launch"
-	"github.com/weir-agent/weir/internal/ledger"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/ledger"
 )
 
 const edges = 3

@@ -20,7 +20,7 @@ func TestGoldenHistoryOpensWhole(t *testing.T) {
 		}
 	}
 	path := t.TempDir()
-	must(os.CopyFS(path, os.DirFS("../../../../internal/released/testdata/5388857-history")))
+	must(os.CopyFS(path, os.DirFS("../../../../internal/test/released/testdata/5388857-history")))
 	text, err := os.ReadFile(filepath.Join(path, "want.json"))
 	must(err)
 	var want map[string][]float64 // the API's columns, which have four digits

@@ -5,7 +5,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/sweeptest"
+	"github.com/weir-agent/weir/internal/test/sweeptest"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )

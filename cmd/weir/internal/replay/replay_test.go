@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

@@ -17,7 +17,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // The directory and environment at the start of the test program. A test may change both before it

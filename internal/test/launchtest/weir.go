@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // Weir is a weir daemon that a test starts, kills and starts again. Its sockets are outside the

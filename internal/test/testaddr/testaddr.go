@@ -8,7 +8,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch"
+	"github.com/weir-agent/weir/internal/test/launch"
 )
 
 // The ports are below the ephemeral range, so only another test could take one. Each even port

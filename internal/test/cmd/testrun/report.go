@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 const otherTargets = `

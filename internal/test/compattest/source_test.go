@@ -18,8 +18,8 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 const module = "github.com/weir-agent/weir/"

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/launch/launchtest"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // Facts are true statements about the present code. Each is a line "name: meaning", and a name may
@@ -95,7 +95,7 @@ func wider(now, was string) bool {
 // SNAPSHOTS=record in the environment, it adds the new facts to the last snapshot.
 func Check(t *testing.T, facts Facts, snapshots ...string) {
 	t.Helper()
-	dir := filepath.Join(launchtest.Root(), "internal", "compattest", "snapshots")
+	dir := filepath.Join(launchtest.Root(), "internal", "test", "compattest", "snapshots")
 	added, err := check(dir, facts, os.Getenv("SNAPSHOTS") == "record", snapshots)
 	if err != nil {
 		t.Errorf("%v\nThis breaks programs written against a release: keep the old form next to the new one. "+

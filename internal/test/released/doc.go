@@ -38,5 +38,5 @@
 //
 //	mkdir release && git archive 5388857 | tar -x -C release
 //	go build -C release -tags cluster -o bin/ ./cmd/weir ./cmd/weida
-//	internal/released/testdata/generate.py 5388857 release/bin plain encrypted routed history broker backup
+//	internal/test/released/testdata/generate.py 5388857 release/bin plain encrypted routed history broker backup
 package released

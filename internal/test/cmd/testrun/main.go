@@ -14,7 +14,7 @@ import (
 	"syscall"
 
 	"github.com/weir-agent/weir/internal/ownership"
-	"github.com/weir-agent/weir/internal/testtier"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 func main() {
