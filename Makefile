@@ -121,7 +121,7 @@ test-32bit: export CGO_ENABLED = 0
 test-32bit: ## vet both programs for 32-bit ARM, and test the WAL and the parsers as 32-bit programs (Linux on amd64)
 	GOGC=400 GOARCH=arm GOARM=6 $(GO) vet -trimpath $$($(GO) list -deps ./cmd/weir/internal/cli ./cmd/weida | grep "^$$($(GO) list -m)/")
 	GOARCH=386 $(TEST) -short $(filter-out %/disktest,$(shell $(GO) list ./wab/...)) \
-		./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/uplink
+		./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/format/uplink
 	GOARCH=386 $(TEST) ./wab -run '^TestOffsetsBeyond4GiB$$'
 
 test-wine: ## test weida's build for Windows under Wine
@@ -193,7 +193,7 @@ lint: ## check formatting and imports, run vet and staticcheck, and lint new fil
 		case ,$(TEST_TAGS),$(NO_SINKS),nostamp,purego,amd64,linux,darwin,windows,unix, in *,$$tag,*) ;; \
 		*) echo "no target lints or tests the build tag $$tag: add it to the Makefile"; exit 1;; esac; done
 	$(GO) vet ./...
-	$(GO) vet -tags purego ./internal/batchhash
+	$(GO) vet -tags purego ./internal/storage/batchhash
 	$(GO) vet -tags $(TEST_TAGS) ./...
 	$(GO) vet -tags $(NO_SINKS) ./sinks/... ./cmd/weir/...
 	$(GO) run $(STATICCHECK) -tags $(TEST_TAGS) ./...

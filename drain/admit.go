@@ -3,7 +3,7 @@ package drain
 import (
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"math"
 
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 )
 

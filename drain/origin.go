@@ -7,7 +7,7 @@ import (
 	"path"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/faults"
-	"github.com/weir-agent/weir/internal/retained"
+	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/folder"
 	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/quarantine"

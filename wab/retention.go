@@ -3,7 +3,7 @@ package wab
 import (
 	"time"
 
-	"github.com/weir-agent/weir/internal/retained"
+	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )

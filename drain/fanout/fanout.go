@@ -28,7 +28,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/cursorplan"
+	"github.com/weir-agent/weir/internal/storage/cursorplan"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"

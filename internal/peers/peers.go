@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/expiry"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/secret"
-	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
 )
 

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/vfs"

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/test/launchtest"
-	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 	"github.com/weir-agent/weir/sinks/weidasink"

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/test/launch"
-	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/sources"

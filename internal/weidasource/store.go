@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"

@@ -25,7 +25,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/ownership"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"

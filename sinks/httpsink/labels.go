@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/internal/jsonscan"
 )

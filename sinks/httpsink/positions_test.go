@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/positions"
+	"github.com/weir-agent/weir/internal/format/positions"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 	"github.com/weir-agent/weir/wab/record"

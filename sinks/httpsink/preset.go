@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/field"
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"

@@ -8,8 +8,8 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/wab/record"

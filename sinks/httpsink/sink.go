@@ -23,9 +23,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/positions"
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/format/positions"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/internal/renew"

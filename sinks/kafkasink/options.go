@@ -30,7 +30,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/setup"

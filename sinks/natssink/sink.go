@@ -15,7 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/renew"

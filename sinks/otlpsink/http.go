@@ -19,7 +19,7 @@ import (
 	rpc "google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/format/otlp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 )

@@ -10,7 +10,7 @@ import (
 	resource "go.opentelemetry.io/proto/slim/otlp/resource/v1"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/format/field"
 )
 
 // logRequest returns an export request with r as its log record. docs/otlp.md, "Lines and pushed records",

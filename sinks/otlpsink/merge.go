@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/format/otlp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-agent/weir/internal/field"
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/weir-agent/weir/internal/field"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"

@@ -23,9 +23,9 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/wab/record"

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/lines"
+	"github.com/weir-agent/weir/internal/format/lines"
 	"github.com/weir-agent/weir/sources"
 )
 

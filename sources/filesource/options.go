@@ -11,7 +11,7 @@ import (
 
 	"github.com/bmatcuk/doublestar/v4"
 
-	"github.com/weir-agent/weir/internal/lines"
+	"github.com/weir-agent/weir/internal/format/lines"
 	"github.com/weir-agent/weir/internal/setting"
 )
 

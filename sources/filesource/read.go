@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/internal/lines"
+	"github.com/weir-agent/weir/internal/format/lines"
 	"github.com/weir-agent/weir/wab"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"github.com/weir-agent/weir/internal/lines"
+	"github.com/weir-agent/weir/internal/format/lines"
 )
 
 // maxRecords is the usual and largest Source.readLimit.

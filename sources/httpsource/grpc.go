@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
 
 // grpcPrefixBytes is the length of what precedes a gRPC message: whether it is compressed, and its size.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
 
 // attemptHeaders may change when a client or a proxy retries a request. A header that is missing here costs a

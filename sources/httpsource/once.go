@@ -11,7 +11,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"

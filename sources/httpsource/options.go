@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/format/otlp"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sources"
 )

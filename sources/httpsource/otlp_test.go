@@ -22,8 +22,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-agent/weir/internal/otlp"
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/otlp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
 
 var errQuery = refuse(http.StatusMethodNotAllowed, "only writes are taken here: send queries to the endpoint itself")

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
 
 // reply writes the response to a stored request.

@@ -14,7 +14,7 @@ import (
 	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

@@ -26,8 +26,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/secret"
-	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/internal/batchhash"
+	"github.com/weir-agent/weir/internal/storage/batchhash"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/batchhash"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/storage/batchhash"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
 )

@@ -3,7 +3,7 @@ package broker
 import (
 	"slices"
 
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/internal/origin"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/wire"
 )

@@ -20,7 +20,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster/engine"

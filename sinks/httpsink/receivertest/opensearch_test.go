@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/sinks"
 )
 

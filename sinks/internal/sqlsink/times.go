@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/format/field"
 )
 
 // weir converts the formats that field.ReadTime knows, because the servers reject some of them, ignore their offset

@@ -9,7 +9,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"github.com/weir-agent/weir/internal/field"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/sinks/internal/jsonscan"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/test/launch"
-	"github.com/weir-agent/weir/internal/uplink"
 	"github.com/weir-agent/weir/weida"
 )
 

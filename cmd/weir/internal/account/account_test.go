@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"

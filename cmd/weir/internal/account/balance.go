@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/segfile"
 )

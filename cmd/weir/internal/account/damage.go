@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"

@@ -3,7 +3,7 @@ package account
 import (
 	"slices"
 
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 )
 
 // shortfallLocked returns how many records the counts put in the dead-letter queue that are not there. It is

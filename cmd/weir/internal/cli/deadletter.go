@@ -18,7 +18,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"

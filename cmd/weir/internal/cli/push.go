@@ -20,7 +20,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/ingest/frame"
-	textlines "github.com/weir-agent/weir/internal/lines"
+	textlines "github.com/weir-agent/weir/internal/format/lines"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 )
 
 // scene is a healthy daemon with one sink and two shards, for a test to spoil.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/units"
 )
 

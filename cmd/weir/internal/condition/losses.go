@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/units"
 )
 

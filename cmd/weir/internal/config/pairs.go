@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/internal/field"
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/kafkasink"

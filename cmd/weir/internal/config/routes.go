@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/otlp"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/format/otlp"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/wab/record"
 )

@@ -32,7 +32,7 @@ import (
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/durabledir"
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"

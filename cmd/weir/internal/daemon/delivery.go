@@ -15,7 +15,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )

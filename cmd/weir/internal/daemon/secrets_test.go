@@ -24,8 +24,8 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/storedhttp"
 	"github.com/weir-agent/weir/internal/test/secrettest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/sinktest"

@@ -3,7 +3,7 @@ package daemon
 import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 )

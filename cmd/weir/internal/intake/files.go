@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sources/filesource"
 )

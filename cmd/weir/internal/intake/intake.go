@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/histogram"
-	"github.com/weir-agent/weir/internal/opening"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/tlssource"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/sources/httpsource"
 )
 

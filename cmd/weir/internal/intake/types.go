@@ -1,7 +1,7 @@
 package intake
 
 import (
-	"github.com/weir-agent/weir/internal/opening"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/weidasource"
 	"github.com/weir-agent/weir/sources/filesource"

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/cursorplan"
+	"github.com/weir-agent/weir/internal/storage/cursorplan"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/retained"
+	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"

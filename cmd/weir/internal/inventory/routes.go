@@ -11,8 +11,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/retained"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/cursorfile"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/weir-agent/weir/internal/positions"
+	"github.com/weir-agent/weir/internal/format/positions"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/internal/retained"
+	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab"
 )
 

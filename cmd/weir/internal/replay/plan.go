@@ -23,9 +23,9 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
-	"github.com/weir-agent/weir/internal/opening"
-	"github.com/weir-agent/weir/internal/retained"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"

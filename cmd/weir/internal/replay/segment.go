@@ -6,8 +6,8 @@ import (
 	"math"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/retained"
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"

@@ -7,7 +7,7 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/tally"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

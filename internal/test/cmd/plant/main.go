@@ -51,7 +51,7 @@ var targets = []target{
 // their own table tests should notice: the simulations in package drain are too slow to run for each.
 var decisions = []target{
 	{"cmd/weir/internal/account", []string{"cmd/weir/internal/account"}},
-	{"internal/tally", []string{"internal/tally", "cmd/weir/internal/account"}},
+	{"internal/storage/tally", []string{"internal/storage/tally", "cmd/weir/internal/account"}},
 	{"drain/internal/blame", []string{"drain/internal/blame"}},
 	{"drain/internal/pace", []string{"drain/internal/pace"}},
 	{"drain/internal/schedule", []string{"drain/internal/schedule"}},

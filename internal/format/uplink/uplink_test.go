@@ -178,7 +178,7 @@ func TestVectors(t *testing.T) {
 			Refusals    Refusals
 		}
 	}
-	text, err := os.ReadFile("../../conformance/vectors/weida_record_batches.json")
+	text, err := os.ReadFile("../../../conformance/vectors/weida_record_batches.json")
 	if err := errors.Join(err, json.Unmarshal(text, &file)); err != nil || len(file.Batches) == 0 || len(file.Confirms) == 0 {
 		t.Fatal(err)
 	}

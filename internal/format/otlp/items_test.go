@@ -9,7 +9,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
 
 // examples has a request and its items for each signal. Ids follow from the items' bytes, which must not change.

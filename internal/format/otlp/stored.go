@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )

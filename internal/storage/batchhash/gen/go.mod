@@ -1,4 +1,4 @@
-module github.com/weir-agent/weir/internal/batchhash/gen
+module github.com/weir-agent/weir/internal/storage/batchhash/gen
 
 go 1.26.8
 

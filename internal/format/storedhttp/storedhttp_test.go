@@ -22,7 +22,7 @@ func TestEncodingMatchesTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/format.md")
+	page, err := os.ReadFile("../../../docs/format.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,10 +10,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/weir-agent/weir/internal/batchhash"
-	"github.com/weir-agent/weir/internal/field"
-	"github.com/weir-agent/weir/internal/storedhttp"
-	"github.com/weir-agent/weir/internal/uplink"
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/storage/batchhash"
 	"github.com/weir-agent/weir/wab/record"
 )
 
