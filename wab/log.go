@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/faults"
 	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/folder"
+	"github.com/weir-agent/weir/wab/internal/faults"
 	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"

@@ -4,8 +4,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-agent/weir/internal/faults"
 	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/wab/internal/faults"
 	"github.com/weir-agent/weir/wab/record"
 )
 

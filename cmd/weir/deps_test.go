@@ -32,7 +32,7 @@ var edges = map[string][]string{
 	"wab": {
 		"wab/record", "wab/vfs", "wab/segment", "wab/segfile", "wab/quarantine", "wab/cursorfile", "wab/folder",
 		"wab/chain", "wab/recovery", "wab/internal/progress",
-		"internal/event", "internal/faults", "internal/histogram", "internal/storage/retained",
+		"internal/event", "wab/internal/faults", "internal/histogram", "internal/storage/retained",
 	},
 	"internal/storage/retained": {"wab/segfile", "wab/vfs"},
 	"wab/wabtest":               {"wab", "wab/record", "wab/vfs"},
@@ -44,8 +44,8 @@ var edges = map[string][]string{
 	"internal/durabledir":        {},
 	"internal/beat":              {},
 	"internal/event":             {},
-	"internal/faults":            {},
-	"internal/flow":              {},
+	"wab/internal/faults":        {},
+	"sinks/internal/flow":        {},
 	"internal/histogram":         {},
 	"internal/unixsocket":        {"internal/ownership", "golang.org/x/sys/unix"},
 	"internal/format/positions":  {},
@@ -71,11 +71,11 @@ var edges = map[string][]string{
 		"internal/format/storedhttp", "internal/format/uplink", "sinks", "wab/record",
 	},
 	"internal/format/uplink": {"wab/record", "github.com/klauspost/compress/zstd"},
-	"internal/expiry":        {"internal/secret", "internal/setting"},
-	"internal/peers":         {"internal/expiry", "internal/secret", "internal/format/uplink", "weida"},
-	"internal/weidasource": {
+	"cmd/internal/expiry":    {"internal/secret", "internal/setting"},
+	"cmd/internal/peers":     {"cmd/internal/expiry", "internal/secret", "internal/format/uplink", "weida"},
+	"cmd/weir/internal/weidasource": {
 		"internal/storage/batchhash", "wab/vfs",
-		"internal/peers", "internal/setting", "internal/format/storedhttp", "internal/format/uplink", "sources", "wab", "wab/record",
+		"cmd/internal/peers", "internal/setting", "internal/format/storedhttp", "internal/format/uplink", "sources", "wab", "wab/record",
 		"weida", "weida/web", "golang.org/x/sync/semaphore",
 	},
 
@@ -153,7 +153,7 @@ var edges = map[string][]string{
 	},
 	"sinks/weidasink": {
 		"internal/format/storedhttp",
-		"sinks/internal/renew", "internal/flow", "internal/format/opening", "internal/setting", "internal/format/uplink", "sinks",
+		"sinks/internal/renew", "sinks/internal/flow", "internal/format/opening", "internal/setting", "internal/format/uplink", "sinks",
 		"internal/format/field", "wab/record", "weida", "weida/web", "golang.org/x/sync/semaphore",
 	},
 	"sinks/sinktest": {
@@ -166,7 +166,7 @@ var edges = map[string][]string{
 		"github.com/aws/smithy-go/...",
 	},
 	"sinks/internal/jsonscan": {},
-	"sinks/internal/patience": {"internal/flow", "sinks"},
+	"sinks/internal/patience": {"sinks/internal/flow", "sinks"},
 	"sinks/internal/renew":    {"sinks"},
 	"sinks/internal/redact":   {"wab/record", "github.com/tidwall/gjson"},
 	"sinks/internal/sqlsink": {
@@ -175,7 +175,7 @@ var edges = map[string][]string{
 	},
 	"sinks/internal/httpclient": {
 		"sinks/internal/auth", "sinks/internal/renew", "github.com/hashicorp/go-retryablehttp",
-		"internal/flow", "internal/setting", "sinks", "sinks/setup",
+		"sinks/internal/flow", "internal/setting", "sinks", "sinks/setup",
 	},
 	"internal/format/field": {
 		"internal/setting", "wab/record", "github.com/tidwall/gjson",
@@ -376,10 +376,10 @@ var edges = map[string][]string{
 	"cmd/internal/service":   {"internal/ownership", "internal/setting", "wab/vfs"},
 	"cmd/internal/httpadmin": {"internal/setting", "internal/unixsocket"},
 	"cmd/weir/internal/config": {
-		"internal/expiry",
+		"cmd/internal/expiry",
 		"internal/secret",
 		"internal/format/field",
-		"internal/weidasource",
+		"cmd/weir/internal/weidasource",
 		"internal/format/opening",
 		"internal/units",
 		"internal/secretfile",
@@ -432,12 +432,12 @@ var edges = map[string][]string{
 	},
 	"cmd/weir/internal/contenttype": {"sinks", "wab/record"},
 	"cmd/weir/internal/daemon": {
-		"internal/expiry",
+		"cmd/internal/expiry",
 		"internal/format/uplink",
 		"internal/beat",
 		"cmd/internal/command", "cmd/weir/internal/contenttype",
 		"internal/format/opening",
-		"internal/weidasource",
+		"cmd/weir/internal/weidasource",
 		"cmd/weir/internal/account", "cmd/weir/internal/condition", "internal/storage/tally", "wab/cursorfile",
 		"internal/unixsocket",
 		"internal/durabledir", "wab/segment", "cmd/weir/internal/inventory",
@@ -482,8 +482,8 @@ var edges = map[string][]string{
 		"github.com/spf13/cobra",
 	},
 	"cmd/weida/internal/brokerd": {
-		"internal/expiry",
-		"internal/peers",
+		"cmd/internal/expiry",
+		"cmd/internal/peers",
 		"weida/web", "internal/durabledir", "internal/connectors", "weida/session", "weida/transport",
 		"internal/secret", "internal/secretfile", "internal/unixsocket", "weida/connector", "internal/replication",
 		"cmd/internal/command", "cmd/internal/httpadmin", "cmd/internal/service", "internal/setting",

@@ -5,7 +5,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/flow"
+	"github.com/weir-agent/weir/sinks/internal/flow"
 )
 
 // upload follows the bytes of one request, for a flow.Watch. The kernel accepts megabytes at once, so

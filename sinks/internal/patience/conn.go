@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/flow"
+	"github.com/weir-agent/weir/sinks/internal/flow"
 )
 
 // Conn makes the deadlines that a library sets on c count only the time without progress. c comes

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/weir-agent/weir/internal/peers"
+	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/weida"
 )
 

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/internal/expiry"
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
+	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/cmd/internal/service"
-	"github.com/weir-agent/weir/internal/expiry"
-	"github.com/weir-agent/weir/internal/peers"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/weida"

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
+	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/durabledir"
-	"github.com/weir-agent/weir/internal/peers"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

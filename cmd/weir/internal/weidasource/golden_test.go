@@ -21,7 +21,7 @@ func TestGoldenHubsRecognizeResends(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			must(0, os.CopyFS(dir, os.DirFS(filepath.Join("../test/released/testdata", golden, "data"))))
+			must(0, os.CopyFS(dir, os.DirFS(filepath.Join("../../../../internal/test/released/testdata", golden, "data"))))
 			must(0, os.Chmod(dir, 0o700))
 			log := must(wab.Open(dir, wab.Options{SegmentBytes: wab.MinSegmentBytes, Sources: true}))
 			defer log.Close()

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/peers"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
 )

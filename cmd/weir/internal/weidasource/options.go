@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/peers"
+	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/weida"
 )

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/expiry"
+	"github.com/weir-agent/weir/cmd/internal/expiry"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/weida"
