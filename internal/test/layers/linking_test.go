@@ -1,0 +1,102 @@
+package layers
+
+import (
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/internal/test/launchtest"
+)
+
+const module = "github.com/weir-agent/weir"
+
+type listed struct {
+	ImportPath, Name, Doc string
+	Imports, GoFiles      []string
+}
+
+func goList(t *testing.T) []listed {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "cluster", "-json=ImportPath,Name,Doc,Imports,GoFiles", module+"/...")
+	cmd.Dir = launchtest.Root() // which keeps go test from caching the result past a change
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	var all []listed
+	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
+		var p listed
+		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
+			return all
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, p)
+	}
+}
+
+// A package that users can import is on the page of the Go API, or its first sentence names the one to use.
+func TestUsersFindTheirPackage(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/compatibility.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	plugin := regexp.MustCompile(`^sinks/(\w+sink|discard)$|^sources/\w+source$`) // the page names their directories
+	for _, p := range goList(t) {
+		name := strings.TrimPrefix(p.ImportPath, module+"/")
+		if p.Name == "main" || len(p.GoFiles) == 0 || slices.Contains(strings.Split(name, "/"), "internal") {
+			continue
+		}
+		if named := plugin.MatchString(name) || strings.Contains(string(page), "`"+name+"`"); named == strings.Contains(p.Doc, " instead") {
+			t.Errorf("%s: docs/compatibility.md names it: %v; its first sentence is %q", name, named, p.Doc)
+		}
+	}
+}
+
+// A program that uses weida or its broker links the Web binding only if it imports it.
+func TestTheWebBindingIsLeftOut(t *testing.T) {
+	for pkg, want := range map[string]bool{"weida": false, "weida/broker/wabstore": false, "weida/web": true} {
+		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", module+"/"+pkg).Output()
+		if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		for _, part := range []string{"weida/web", "websocket", "http3"} {
+			if got := strings.Contains(string(out), part); got != want {
+				t.Errorf("%s links %s: %t", pkg, part, got)
+			}
+		}
+	}
+}
+
+// A worker does not link the broker, and neither binary links Raft.
+func TestTheBrokerAndRaftAreLeftOut(t *testing.T) {
+	unwanted := map[string]string{"weida/queue": "weida/broker", "cmd/weir": "hashicorp/raft", "cmd/weida": "hashicorp/raft"}
+	for pkg, part := range unwanted {
+		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-tags", "cluster", module+"/"+pkg).Output()
+		if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		if strings.Contains(string(out), part) {
+			t.Errorf("%s links %s", pkg, part)
+		}
+	}
+}
+
+// Without -tags cluster, neither weida nor weir links the cluster engine.
+func TestClustersAreLeftOut(t *testing.T) {
+	for _, tags := range []string{"", "cluster"} {
+		out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "-tags", tags, module+"/cmd/weida", module+"/cmd/weir").Output()
+		if err != nil {
+			t.Fatalf("go list: %v", err)
+		}
+		if got := strings.Contains(string(out), "nats-server"); got != (tags == "cluster") {
+			t.Errorf("with -tags %q the engine is built in: %t", tags, got)
+		}
+	}
+}

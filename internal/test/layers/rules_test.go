@@ -1,0 +1,160 @@
+// Package layers checks the imports of this module against the layers in ARCHITECTURE.md.
+package layers
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A rule forbids the packages in from to import those in not. Each field lists directories, separated by spaces. A
+// directory includes those below it, and may contain wildcards.
+type rule struct {
+	from, exceptFrom string
+	not, except      string
+	reason           string
+}
+
+const (
+	// product is everything that users can import.
+	product = "wab ingest sources drain sinks weida clients conformance"
+	// testSupport helps tests. It may import anything.
+	testSupport = "internal/test */*test */*/*test */*/*/*test cmd/*/e2e"
+)
+
+var rules = []rule{
+	{
+		from: "internal", exceptFrom: "internal/format internal/storage internal/connectors internal/tlsdial",
+		not:    product + " internal/format internal/storage internal/connectors",
+		reason: "the foundation serves every layer, so it knows none of them",
+	},
+	{
+		from: "internal/format", not: product + " internal/connectors", except: "wab/record",
+		exceptFrom: "internal/format/opening",
+		reason:     "sources, sinks and the broker share these formats, which need only the record type",
+	},
+	{
+		from: "internal/format/opening", not: "wab ingest sources drain sinks/* weida", except: "wab/record",
+		reason: "opening wraps any sink, so it knows the sinks' contract but no sink",
+	},
+	{
+		from: "internal/storage", not: product + " internal/format", except: "wab/*",
+		reason: "the log, the drain and the commands share this code, so it cannot be in wab/internal; it needs " +
+			"the log's files but no open log",
+	},
+	{
+		from: "wab", not: product + " internal/format", except: "wab",
+		reason: "the log is usable alone, and treats payloads as bytes",
+	},
+	{
+		from: "ingest sources", not: "drain sinks weida",
+		reason: "an ack depends on the log alone, never on delivery",
+	},
+	{
+		from: "drain", not: "ingest sources sinks/* weida",
+		reason: "the drain applies one policy to every source and sink",
+	},
+	{
+		from: "sinks", not: "ingest sources drain wab", except: "wab/record wab/vfs",
+		reason: "a sink classifies a response; only the drain retries, parks and confirms",
+	},
+	{
+		from: "weida internal/connectors", exceptFrom: "weida/broker/wabstore",
+		not: "ingest sources drain sinks wab", except: "wab/record",
+		reason: "weida is usable without weir. The connectors are a part of it, but both cmd/weida and " +
+			"weida/cluster must see them",
+	},
+	{
+		from: "weida", exceptFrom: "weida/broker weida/cluster weida/internal/backlog",
+		not:    "weida/broker weida/cluster internal/connectors",
+		reason: "a program that uses the library does not link the broker",
+	},
+	{
+		from: "clients internal/tlsdial", not: product, except: "clients ingest/frame wab/record",
+		reason: "a producer links the wire format and nothing of the daemon. tlsdial is a part of the Go client " +
+			"that the conformance runner must see",
+	},
+	{
+		from: "*", exceptFrom: "cmd/weir-bench cmd/weir/internal/demo", not: testSupport,
+		reason: "no released program contains a test harness",
+	},
+}
+
+// within reports whether pkg is at or below one of the directories.
+func within(pkg, directories string) bool {
+	for ; pkg != "."; pkg = path.Dir(pkg) {
+		for pattern := range strings.FieldsSeq(directories) {
+			if matches, _ := path.Match(pattern, pkg); matches {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (r rule) forbids(pkg, imported string) bool {
+	applies := within(pkg, r.from) && !within(pkg, r.exceptFrom) && !within(pkg, testSupport)
+	return applies && within(imported, r.not) && !within(imported, r.except)
+}
+
+// brokenRules returns a sentence for each rule that an import of p breaks.
+func brokenRules(p listed) (broken []string) {
+	pkg := strings.TrimPrefix(p.ImportPath, module+"/")
+	for _, imported := range p.Imports {
+		imported, isOurs := strings.CutPrefix(imported, module+"/")
+		for _, r := range rules {
+			if isOurs && r.forbids(pkg, imported) {
+				broken = append(broken, pkg+" must not import "+imported+": "+r.reason)
+			}
+		}
+	}
+	return broken
+}
+
+func TestImports(t *testing.T) {
+	packages := goList(t)
+	for _, p := range packages {
+		for _, text := range brokenRules(p) {
+			t.Error(text)
+		}
+	}
+	// A rule about a directory that has moved would check nothing.
+	for _, r := range rules {
+		for directory := range strings.FieldsSeq(r.from + " " + r.exceptFrom + " " + r.not + " " + r.except) {
+			isThere := func(p listed) bool { return within(strings.TrimPrefix(p.ImportPath, module+"/"), directory) }
+			if !slices.ContainsFunc(packages, isThere) {
+				t.Errorf("a rule names %s, which has no package", directory)
+			}
+		}
+	}
+}
+
+func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
+	var refusals []string
+	for pkg, imported := range map[string]string{
+		"internal/units":           "wab/record",
+		"internal/format/field":    "sinks",
+		"internal/format/opening":  "sinks/httpsink",
+		"internal/storage/tally":   "wab",
+		"wab/segfile":              "drain",
+		"sources/httpsource":       "sinks",
+		"drain/internal/pace":      "sinks/kafkasink",
+		"sinks/pgsink":             "drain/deadletter",
+		"weida/broker":             "wab",
+		"weida/queue":              "weida/broker",
+		"clients/go":               "ingest",
+		"cmd/weir/internal/daemon": "wab/vfs/vfstest",
+	} {
+		broken := brokenRules(listed{ImportPath: module + "/" + pkg, Imports: []string{module + "/" + imported}})
+		if len(broken) == 0 {
+			t.Errorf("%s may import %s", pkg, imported)
+		}
+		refusals = append(refusals, broken...)
+	}
+	for _, r := range rules {
+		if !strings.Contains(strings.Join(refusals, "\n"), r.reason) {
+			t.Errorf("no example breaks the rule that %s", r.reason)
+		}
+	}
+}
