@@ -16,12 +16,15 @@ TEST_TAGS := cluster,faults,servers,long
 RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d
 NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
 SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
+# These tests run daemons in parallel, so the heavier targets take one package at a time, with -p 1.
+WEIR_E2E := ./cmd/weir/e2e/...
+WEIDA_E2E := ./cmd/weida/e2e/...
 RECEIVERS := ./sinks/httpsink/receivertest
 SENDERS := ./sources/httpsource/sendertest
 BENCHMARKED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func Benchmark' .)))
 # The race detector is ten times slower, so it runs where goroutines share state.
 RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
-	./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
+	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.
 ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft
@@ -72,33 +75,34 @@ test-others: build
 test-full: test-packages test-weida ## run the slow tests, and those that need other programs but no server
 
 test-packages: go-version
-	$(BEHIND) $(TEST) -p 3 -parallel 4 $(filter $(TIERED),$(call except,./cmd/weida ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)))
+	$(BEHIND) $(TEST) -p 3 -parallel 4 $(filter $(TIERED),$(call except,$(WEIDA_E2E) ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)))
 
 test-race: ## run the quick tests of the concurrent packages under the race detector
 	$(TEST) -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
 	$(TEST) -race -short -cpu 1 $(ONE_THREAD)
 
 test-weida:
-	$(TEST) ./cmd/weida
+	$(TEST) -p 1 $(WEIDA_E2E)
 
 test-cluster: ## test the cluster code under the race detector
 	$(TEST) -race -tags cluster ./weida/cluster/... ./cmd/weida/internal/...
 
 test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
 	@CI=true $(MAKE) --no-print-directory -k test-brokers test-servers
-	CI=true FAULTS=$${FAULTS:-10} $(TEST) -count=1 -parallel 4 -tags faults,servers $(call tagged,./cmd/weir)
+	CI=true FAULTS=$${FAULTS:-10} $(TEST) -count=1 -parallel 4 -tags faults,servers -p 1 $(call tagged,$(WEIR_E2E))
 
 test-brokers:
-	$(TEST) -count=1 -race -parallel 8 -tags cluster,faults,servers $(call tagged,./cmd/weida)
+	$(TEST) -count=1 -race -parallel 8 -tags cluster,faults,servers -p 1 $(call tagged,$(WEIDA_E2E))
 
 test-servers:
 	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
 
 # The other targets select no test by its name, so make prerelease still runs one that is renamed.
 test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the guides and the API
-	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers ./cmd/weir \
+	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers -p 1 $(addprefix ./cmd/weir/e2e/,destinations durability manual) \
 		-run '^Test(LedgerOf|PowerCut|KilledAtRandomMoments|DocumentsWork)'
-	CI=true $(TEST) -parallel 4 -tags cluster,servers ./cmd/weida -run '^Test(Cluster|ConnectorsWithServers)$$/trials'
+	CI=true $(TEST) -parallel 4 -tags cluster,servers -p 1 $(addprefix ./cmd/weida/e2e/,cluster connectors) \
+		-run '^Test(Cluster|ConnectorsWithServers)$$/trials'
 	$(TEST) ./internal/test/compattest
 	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
 
@@ -106,7 +110,7 @@ test-releases: build test-differential ## run test-differential, and each releas
 	internal/test/released/examples.py $(RELEASES)
 
 test-differential: sinks-servers receivers-servers ## compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
-	CI=true $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir -run '^TestReleasesDeliverTheSame$$' \
+	CI=true $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir/e2e/destinations -run '^TestReleasesDeliverTheSame$$' \
 		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)'
 
 prerelease: ## run all that CI leaves out, before a version is finished (Debian, as root)
@@ -116,10 +120,10 @@ planted: ## plant bugs one at a time, and list those that no short test notices 
 	$(GO) run ./internal/test/cmd/plant $(ARGS)
 
 # With these flags, vet shares its compiled packages with the release. The FUSE library has no 32-bit build, which
-# leaves out disktest, and cmd/weir itself with its end-to-end tests.
+# leaves out disktest.
 test-32bit: export CGO_ENABLED = 0
 test-32bit: ## vet both programs for 32-bit ARM, and test the WAL and the parsers as 32-bit programs (Linux on amd64)
-	GOGC=400 GOARCH=arm GOARM=6 $(GO) vet -trimpath $$($(GO) list -deps ./cmd/weir/internal/cli ./cmd/weida | grep "^$$($(GO) list -m)/")
+	GOGC=400 GOARCH=arm GOARM=6 $(GO) vet -trimpath $$($(GO) list -deps ./cmd/weir ./cmd/weida | grep "^$$($(GO) list -m)/")
 	GOARCH=386 $(TEST) -short $(filter-out %/disktest,$(shell $(GO) list ./wab/...)) \
 		./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/format/uplink
 	GOARCH=386 $(TEST) ./wab -run '^TestOffsetsBeyond4GiB$$'
@@ -138,8 +142,8 @@ sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaD
 sinks-test: sinks-servers receivers-servers ## test the sinks against real servers that get killed, and check the ledgers
 	.ci/install versions
 	CI=true SINKS=all $(TEST) -count=1 -race $(SERVER_SINKS) ./sinks/httpsink
-	CI=true $(TEST) -count=1 -tags servers ./cmd/weir
-	CI=true $(TEST) -count=1 -tags cluster,servers ./cmd/weida
+	CI=true $(TEST) -count=1 -tags servers -p 1 $(WEIR_E2E)
+	CI=true $(TEST) -count=1 -tags cluster,servers -p 1 $(WEIDA_E2E)
 
 receivers-servers: ## install missing servers for the HTTP sink tests (Debian, as root; mvn)
 	.ci/install receivers
@@ -198,7 +202,7 @@ lint: ## check formatting and imports, run vet and staticcheck, and lint new fil
 	$(GO) vet -tags $(NO_SINKS) ./sinks/... ./cmd/weir/...
 	$(GO) run $(STATICCHECK) -tags $(TEST_TAGS) ./...
 	$(GO) run $(STATICCHECK) -tags $(NO_SINKS) -tests=false -checks inherit,-U1000 ./sinks/... ./cmd/...
-	$(TEST) -short ./cmd/weir
+	$(TEST) ./internal/test/layers
 	.ci/lint/run
 
 # With -trimpath, the macOS checks share their compiled packages with the release.
@@ -206,7 +210,7 @@ lint-platforms: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
 lint-platforms: ## build and vet for macOS and Windows, which compiles every dependency twice more
 	$(DARWIN) $(GO) build -trimpath ./cmd/weir/... ./cmd/weida/... ./wab/... ./clients/go/...
 	$(DARWIN) $(GO) vet -trimpath ./weida/... ./cmd/weida/...
-	GOOS=windows $(GO) vet ./weida ./weida/wire ./weida/transport/... ./cmd/weida
+	GOOS=windows $(GO) vet ./weida ./weida/wire ./weida/transport/... ./cmd/weida $(WEIDA_E2E)
 
 lint-test: ## check that each linter of the other languages rejects a planted bad file
 	.ci/lint/test
@@ -218,11 +222,11 @@ demo-fleet: build ## send records from three edges to a hub, directly and throug
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir -fleet $(BIN)/weida
 
 fleet: sinks-servers sources-programs faults-tools ## send EVENTS (default 1000000) over bad links into PostgreSQL, through kills (as root)
-	CI=true $(TEST) -count=1 -v -tags faults,servers ./cmd/weir -run '^TestFleetThroughKills$$' \
+	CI=true $(TEST) -count=1 -v -tags faults,servers ./cmd/weir/e2e/fleet -run '^TestFleetThroughKills$$' \
 		-args -events $(or $(EVENTS),1000000)
 
 operator: ## change the configuration under a backlog in HISTORIES generated histories (default 1000), from SEED
-	$(GO) test -count=1 -timeout 0 -v ./cmd/weir -run '^TestOperatorHistories$$' \
+	$(GO) test -count=1 -timeout 0 -v ./cmd/weir/e2e/operations -run '^TestOperatorHistories$$' \
 		-args -histories $(or $(HISTORIES),1000) -seed $(or $(SEED),1)
 
 simulate: ## check the delivery policy on HISTORIES generated histories (default 1000000, about four hours), from SEED
@@ -239,12 +243,12 @@ crash: ## test every crash and fault point of the log (plain, with sources, wide
 
 faults: faults-tools ## run weir on disks that fail, fill up, lose power, or are copied or deleted, and count lost records (FAULTS=10 runs a tenth)
 	@log=$$(mktemp); CI=true FAULTS=$${FAULTS:-1} $(GO) test -count=1 -timeout 0 -parallel 8 -v \
-		-tags faults ./cmd/weir \
+		-tags faults -p 1 $(WEIR_E2E) \
 		>$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
 once: sinks-servers faults-tools ## send EVENTS (default 1000000) from all six clients through KILLS (default 1000) kills and power cuts, and count each at four destinations
 	programs=$$(clients/once.sh) && \
-		CI=true $(GO) test -count=1 -timeout 0 -v -tags faults,servers ./cmd/weir -run '^TestStoredOnce$$' \
+		CI=true $(GO) test -count=1 -timeout 0 -v -tags faults,servers ./cmd/weir/e2e/destinations -run '^TestStoredOnce$$' \
 		-args -once.programs "$$programs" -once.events $(or $(EVENTS),1000000) -once.kills $(or $(KILLS),1000)
 
 faults-tools: # install mkfs for the file systems that the tests mount (Debian, as root)
@@ -270,7 +274,7 @@ help: ## list the targets
 	@grep -E '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/'
 
 cluster-chaos: ## kill, pause, stop, partition and upgrade clusters of three and five brokers for CLUSTER_CHAOS (default 1h), and check the ledger
-	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster,faults,long -count=1 -timeout 0 -v -parallel 4 ./cmd/weida
+	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster,faults,long -count=1 -timeout 0 -v -parallel 4 -p 1 $(WEIDA_E2E)
 
 chaos: build ## inject kills, faults and full disks while delivering to HTTP, then to a weida broker, for CHAOS each (default 1h), and check the ledger
 	$(BIN)/weir-bench chaos --sink http --for $${CHAOS:-1h}

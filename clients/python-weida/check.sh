@@ -30,6 +30,6 @@ echo "weida vectors, Python:"
 "${conformance[@]}" run -weida -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
 .venv/bin/python -m pytest "$@"
 for style in blocking asyncio; do
-	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run '^TestConsumerBehaviour$' ../../cmd/weida \
+	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run '^TestConsumerBehaviour$' ../../cmd/weida/e2e/broker \
 		-args "$PWD/.venv/bin/python" "$PWD/tests/consumer.py" $style
 done

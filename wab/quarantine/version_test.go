@@ -50,7 +50,7 @@ func TestSegmentWithALaterReportIsKept(t *testing.T) {
 
 func intactSegment(t *testing.T, stem string) []byte {
 	t.Helper()
-	b, err := os.ReadFile("../../cmd/weir/testdata/golden/v1/data/shard_00/" + stem + segfile.SealedSuffix)
+	b, err := os.ReadFile("../../cmd/weir/e2e/durability/testdata/golden/v1/data/shard_00/" + stem + segfile.SealedSuffix)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,5 +43,5 @@ tests=$(tests_with . weida/identity/*_windows_test.go)
 # These tests use the inter-process carrier.
 tests=$(tests_with 'overEach[(]t|= overSystem$' weida/*_test.go)
 "${test[@]}" -run "^($tests)\$/^weida.pipe\$" ./weida
-tests=$(tests_with 'listenAddrs[(]t[)]' cmd/weida/*_test.go)
-"${test[@]}" -run "^($tests)\$/^pipe\$" ./cmd/weida
+tests=$(tests_with 'listenAddrs[(]t[)]' cmd/weida/e2e/commands/*_test.go)
+"${test[@]}" -run "^($tests)\$/^pipe\$" ./cmd/weida/e2e/commands

@@ -28,7 +28,7 @@
 //	           checkpoint, times of arrival, and origins
 //	backup     a cluster's backup of such a queue, with a message in two parts
 //
-// cmd/weir/testdata/golden has one more directory for each version of a segment.
+// cmd/weir/e2e/durability/testdata/golden has one more directory for each version of a segment.
 //
 // Sockets and lock files are left out. weir.toml and data/source-file.json have placeholders such as @DIR@
 // for a port, a path or an inode, which the test fills in.

@@ -29,7 +29,7 @@ func newHostileBroker(out io.Writer) *cobra.Command {
 		Short: "Measure an honest broker client with and without hostile peers",
 		Long: "Measure an honest broker client with and without hostile peers.\n\nCOMMAND runs the peers. " +
 			"It receives the arguments HOST PORT CONNECTED HALF_OPEN STREAMS, prints a line once all peers have " +
-			"started, and exits when its standard input closes. See cmd/weida/testdata/hostile.py.",
+			"started, and exits when its standard input closes. See cmd/weida/e2e/broker/testdata/hostile.py.",
 		Args: cobra.MinimumNArgs(1),
 	}
 	c.flags(cmd)

@@ -1,0 +1,6 @@
+//go:build !cluster
+
+package weidatest
+
+// BuildTags is used to build the binary under test.
+const BuildTags = ""

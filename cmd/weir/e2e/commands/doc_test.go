@@ -1,0 +1,2 @@
+// Package commands tests weir push, the other commands and the choice of a sink, as a user meets them.
+package commands

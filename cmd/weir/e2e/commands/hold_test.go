@@ -1,0 +1,258 @@
+package commands
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
+)
+
+// ownAPI is an endpoint with a daemon that a test starts under changing configurations.
+type ownAPI struct {
+	*launchtest.Weir
+	t           *testing.T
+	dir, config string
+	url         string
+	failWith    atomic.Int32 // the status for /events; 0 accepts
+
+	mu       sync.Mutex
+	received map[string]int // by path and body
+	lastType string
+}
+
+func newOwnAPI(t *testing.T) *ownAPI {
+	base := t.TempDir()
+	a := &ownAPI{t: t, dir: base + "/data", config: base + "/weir.toml", received: map[string]int{}}
+	server := httptest.NewServer(a)
+	t.Cleanup(server.Close)
+	a.url = server.URL
+	a.Weir = launchtest.NewWeir(t, a.dir, "WEIR_CONFIG="+a.config, "WEIR_WAB_SEGMENT_BYTES=1MiB")
+	return a
+}
+
+func (a *ownAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	if status := a.failWith.Load(); status != 0 && r.URL.Path == "/events" {
+		w.WriteHeader(int(status))
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.received[r.URL.Path+" "+string(body)]++
+	a.lastType = r.Header.Get("Content-Type")
+}
+
+const (
+	untypedSink = "[sink.http]\nurl = 'URL/events'\n"
+	typedSink   = "[sink]\ntype = 'http'\n" + untypedSink
+	namedSink   = "[[sink]]\nname = 'api'\ntype = 'http'\n" + untypedSink
+)
+
+func (a *ownAPI) configure(text string) {
+	weirtest.WriteFile(a.t, a.config, strings.ReplaceAll(text, "URL", a.url))
+}
+
+func (a *ownAPI) startWith(text string) {
+	a.configure(text)
+	a.Start()
+}
+
+func (a *ownAPI) push(record string) { outputOf(a.t, a.Command("push"), record+"\n") }
+
+// run returns the output of a command, which must exit with that status, on one line.
+func (a *ownAPI) run(line string, status int) string {
+	a.t.Helper()
+	cmd := a.Command(strings.Fields(line)...)
+	out, _ := cmd.CombinedOutput()
+	if got := cmd.ProcessState.ExitCode(); got != status {
+		a.t.Fatalf("weir %s: exit status %d, want %d: %s", line, got, status, out)
+	}
+	return strings.Join(strings.Fields(string(out)), " ")
+}
+
+func (a *ownAPI) want(line string, status int, text string) {
+	a.t.Helper()
+	if out := a.run(line, status); !strings.Contains(out, text) {
+		a.t.Errorf("weir %s does not say %q: %s", line, text, out)
+	}
+}
+
+func (a *ownAPI) wantHeld(advice string) {
+	a.t.Helper()
+	a.want("drain resume", 1, advice)
+	a.want("status --check", 1, advice)
+	a.want("config check", 0, advice)
+	a.want("sink try", 1, advice)
+	a.want("drain wait --timeout 1ms", 1, "undelivered")
+}
+
+// wantDelivered starts weir with a configuration, and expects each of the requests once.
+func (a *ownAPI) wantDelivered(config string, requests ...string) {
+	a.t.Helper()
+	a.failWith.Store(0)
+	a.startWith(config)
+	a.run("drain wait --timeout 2m", 0)
+	a.AwaitStatus("no dead letter", func(st launch.Status) bool { return st.Dead.Records == 0 })
+	want := map[string]int{}
+	for _, r := range requests {
+		want[r] = 1
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !maps.Equal(a.received, want) {
+		a.t.Errorf("the endpoint has %v, want %v", a.received, want)
+	}
+}
+
+func TestTheDefaultSinkNeverTakesAnotherSinksBacklog(t *testing.T) {
+	for name, tc := range map[string]struct {
+		right, wrong, advice string
+		ranBare              bool // before the right configuration
+		unmarked             bool // as version 1.2.0 leaves a directory
+	}{
+		"no configuration":     {typedSink, "", "--sink file", true, false},
+		"no type":              {typedSink, untypedSink, `type = "http"`, true, false},
+		"no type in a list":    {namedSink, "[[sink]]\nname = 'api'\n" + untypedSink, `type = "http"`, true, false},
+		"unmarked":             {typedSink, "", "--sink file", false, true},
+		"unmarked, named sink": {namedSink, "", "--sink file", true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newOwnAPI(t)
+			if tc.ranBare {
+				a.startWith("")
+				a.Stop()
+			}
+			a.failWith.Store(http.StatusServiceUnavailable)
+			a.startWith(tc.right)
+			a.push("before")
+			a.Stop()
+			if tc.unmarked {
+				if err := os.Remove(filepath.Join(a.dir, "other-sink")); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for i := range 2 {
+				a.startWith(tc.wrong)
+				a.push(fmt.Sprint(i))
+				a.wantHeld(tc.advice)
+				a.Kill()
+			}
+			a.wantDelivered(tc.right, "/events before", "/events 0", "/events 1")
+			a.want("status", 0, "3 stored = 3 delivered")
+		})
+	}
+}
+
+func TestAHoldKeepsEachSinksPosition(t *testing.T) {
+	t.Parallel()
+	const config = namedSink + "[[sink]]\ntype = 'http'\n[sink.http]\nurl = 'URL/copy'\n"
+	a := newOwnAPI(t)
+	a.failWith.Store(http.StatusServiceUnavailable)
+	a.startWith(config)
+	a.push("a")
+	a.Await("the copy", func() bool { return strings.Contains(a.run("status", 0), "= 1 delivered") })
+	a.Stop()
+	a.startWith("")
+	a.Stop()
+	a.wantDelivered(config, "/events a", "/copy a")
+}
+
+func TestAHoldKeepsRequeuedRecords(t *testing.T) {
+	t.Parallel()
+	for _, config := range []string{typedSink, namedSink} {
+		a := newOwnAPI(t)
+		a.startWith(config + "payload = 'json'\n")
+		a.push("text\n{}")
+		a.AwaitStatus("a dead letter", func(st launch.Status) bool { return st.Dead.Records == 1 && st.Backlog == 0 })
+		a.Stop()
+		a.run("deadletter requeue --all", 0)
+		a.startWith("")
+		a.wantHeld("--sink file")
+		a.Stop()
+		a.wantDelivered(config, "/events text", "/events {}")
+	}
+}
+
+func TestARequeueUnderTheWrongConfigurationIsHeld(t *testing.T) {
+	t.Parallel()
+	a := newOwnAPI(t)
+	a.startWith(typedSink + "payload = 'json'\n")
+	a.push("text\n{}")
+	a.AwaitStatus("a dead letter", func(st launch.Status) bool { return st.Dead.Records == 1 && st.Settled() })
+	a.Stop()
+	a.startWith("")
+	a.run("deadletter requeue --all", 0)
+	a.wantHeld("--sink file")
+	a.Stop()
+	a.wantDelivered(typedSink, "/events text", "/events {}")
+}
+
+func TestTheStatusPointsOutAnUnreadConfiguration(t *testing.T) {
+	a := newOwnAPI(t)
+	t.Chdir(t.TempDir())
+	weirtest.WriteFile(t, "weir.toml", typedSink)
+	a.startWith("")
+	a.want("status --check=warn", 0, "./weir.toml was not read")
+}
+
+func TestASectionWithoutATypeHoldsANewDirectory(t *testing.T) {
+	t.Parallel()
+	a := newOwnAPI(t)
+	a.startWith(untypedSink)
+	a.push("a")
+	a.wantHeld(`type = "http"`)
+	a.Stop()
+	a.wantDelivered(typedSink, "/events a")
+}
+
+func TestTheDefaultSinkDeliversWhatIsItsOwn(t *testing.T) {
+	t.Parallel()
+	a := newOwnAPI(t)
+	a.startWith(typedSink) // it leaves no backlog
+	a.Stop()
+	for i, config := range []string{"", "", untypedSink, typedSink, "[sink]\ntype = 'file'", ""} {
+		a.startWith(config)
+		a.run("drain wait --timeout 2m", 0)
+		out := a.run("status --check=warn", 0)
+		if strings.Contains(out, "hint: [sink.http] has no effect") != (config == untypedSink) {
+			t.Errorf("run %d: %s", i, out)
+		}
+		a.run("drain pause", 0)
+		a.push(fmt.Sprint(i))
+		a.Stop()
+	}
+	if got := weirtest.Delivered(t, a.dir).Counts(); !maps.Equal(got, map[string]int{"0": 1, "1": 1, "3": 1, "4": 1}) {
+		t.Errorf("the file has %v", got)
+	}
+}
+
+func TestAHoldWorksAcrossAnUpgradeAndARollback(t *testing.T) {
+	testtier.Full(t)
+	a := newOwnAPI(t)
+	earlier := launchtest.BuildRelease(t, "97b3ac6d", "cmd/weir")
+	a.Program = earlier
+	a.failWith.Store(http.StatusServiceUnavailable)
+	a.startWith(typedSink)
+	a.push("a")
+	a.Stop()
+	a.Program = weirtest.Binary(t)
+	a.startWith("")
+	a.wantHeld("--sink file")
+	a.Stop()
+	a.Program = earlier
+	a.wantDelivered(typedSink, "/events a")
+	a.run("status --check=warn", 0)
+}

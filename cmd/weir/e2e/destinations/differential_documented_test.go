@@ -1,0 +1,170 @@
+//go:build servers
+
+package destinations
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/BurntSushi/toml"
+
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/sinks/sinktest"
+)
+
+// configuration is one that a user may have copied from a release.
+type configuration struct {
+	name, text string
+	tables     map[string]any
+}
+
+var configurationBlock = regexp.MustCompile("(?s)```toml[^\n]*\n(.*?)```|\\.toml <<'?[A-Z]+'?\n(.*?)\n[A-Z]+\n")
+
+// documentedConfigurations returns those in the manual and the examples of a commit.
+func documentedConfigurations(t *testing.T, commit string) (all []configuration) {
+	archive, err := exec.Command("git", "-C", launchtest.Root(), "archive", commit, "docs/*.md", "deploy/examples/*.toml").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := tar.NewReader(bytes.NewReader(archive))
+	for file, err := files.Next(); err == nil; file, err = files.Next() {
+		content, _ := io.ReadAll(files) // it is in memory
+		var texts []string
+		if path.Ext(file.Name) == ".toml" {
+			texts = append(texts, string(content))
+		}
+		for _, m := range configurationBlock.FindAllStringSubmatch(string(content), -1) {
+			texts = append(texts, m[1]+m[2])
+		}
+		for _, text := range texts {
+			c := configuration{name: path.Base(file.Name), text: text}
+			if _, err := toml.Decode(text, &c.tables); err == nil { // otherwise a shell fills it in
+				all = append(all, c)
+			}
+		}
+	}
+	if len(all) < 20 {
+		t.Fatalf("found only %d configurations in %s", len(all), commit)
+	}
+	return all
+}
+
+// sections returns copies of the tables like [sink.http], whether they belong to [sink] or to [[sink]].
+func (c configuration) sections(part, kind string) (found []map[string]any) {
+	parents, _ := c.tables[part].([]map[string]any)
+	if single, ok := c.tables[part].(map[string]any); ok {
+		parents = append(parents, single)
+	}
+	for _, parent := range parents {
+		if section, ok := parent[kind].(map[string]any); ok {
+			found = append(found, maps.Clone(section))
+		}
+	}
+	return found
+}
+
+// settingsText writes a section with dotted keys, so that it can stand under any heading.
+func settingsText(t *testing.T, prefix string, section map[string]any) (text string) {
+	for _, key := range slices.Sorted(maps.Keys(section)) {
+		if inner, ok := section[key].(map[string]any); ok {
+			text += settingsText(t, prefix+key+".", inner)
+			continue
+		}
+		line, err := toml.Marshal(map[string]any{key: section[key]})
+		if err != nil {
+			t.Fatal(err)
+		}
+		text += prefix + string(line)
+	}
+	return text
+}
+
+type documentedPair struct {
+	sink    pairSink
+	sources []pairSource
+}
+
+// documentedPairs gives each documented HTTP or OTLP sink the sources of the table, and sends the documented file
+// sources to a file. The sinks that need a server of their own are in the table.
+func documentedPairs(t *testing.T, all []configuration) (pairs []documentedPair) {
+	known := map[string]bool{}
+	sources := slices.Clone(pairSources)
+	for _, c := range all {
+		for _, kind := range []string{"http", "otlp"} {
+			for _, section := range c.sections("sink", kind) {
+				delete(section, "protocol") // the recorder does not speak gRPC
+				others := maps.Clone(section)
+				delete(others, "url")
+				if key := fmt.Sprint(kind, others); !known[key] {
+					known[key] = true
+					pairs = append(pairs, documentedPair{documentedSink(c.name, kind, section), pairSources})
+				}
+			}
+		}
+		for _, section := range c.sections("source", "file") {
+			section["paths"] = []string{"DIR/**/*.log"}
+			if settings := settingsText(t, "", section); !known[settings] {
+				known[settings] = true
+				sources = append(sources, pairSource{name: fmt.Sprint("files", len(sources)), kind: "file", settings: settings})
+			}
+		}
+	}
+	return append(pairs, documentedPair{pairSink{title: "sources", kind: "file", start: pairFile}, sources})
+}
+
+func documentedSink(title, kind string, section map[string]any) pairSink {
+	preset, _ := section["preset"].(string)
+	sink := pairSink{title: title, kind: kind}
+	for _, row := range pairSinks {
+		if row.kind == kind && strings.EqualFold(strings.TrimPrefix(row.title, "preset "), preset) {
+			sink.format, sink.paths = row.format, row.paths
+		}
+	}
+	sink.start = func(t *testing.T) (string, pairQuery) {
+		server := httptest.NewServer(standIn(cmp.Or(preset, kind)))
+		t.Cleanup(server.Close)
+		if section["token_file"] != nil {
+			section["token_file"] = sinktest.File(t, "secret")
+		}
+		if !sinkURL.MatchString(fmt.Sprint(section["url"])) {
+			t.Fatalf("cannot redirect %v to the test's server", section["url"])
+		}
+		return sinkURL.ReplaceAllString(settingsText(t, "", section), server.URL), nil
+	}
+	return sink
+}
+
+// unwanted marks the records that a user's own endpoint rejects.
+const unwanted = "unwanted"
+
+// standIn answers as a kind of server does on success.
+func standIn(kind string) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		body, _ := readAndKeepBody(r) // the recorder reports an error
+		switch kind {
+		case "elasticsearch", "victorialogs":
+			items := slices.Repeat([]string{`{"create":{"status":201}}`}, len(splitRecords(body)))
+			fmt.Fprintf(w, `{"errors":false,"items":[%s]}`, strings.Join(items, ","))
+		case "splunk":
+			fmt.Fprint(w, `{"text":"Success","code":0}`)
+		case "loki", "influxdb":
+			w.WriteHeader(http.StatusNoContent)
+		case "http":
+			if strings.Contains(body, unwanted) {
+				w.WriteHeader(http.StatusUnprocessableEntity)
+			}
+		}
+	}
+}

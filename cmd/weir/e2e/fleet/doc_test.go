@@ -1,0 +1,2 @@
+// Package fleet tests edges, hubs and the broker between them.
+package fleet

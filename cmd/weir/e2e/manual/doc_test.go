@@ -1,0 +1,2 @@
+// Package manual tests that the manual's commands work, and that what it names exists.
+package manual

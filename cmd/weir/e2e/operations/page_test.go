@@ -1,0 +1,561 @@
+package operations
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+var shoot = flag.Bool("shoot", false, "write the screenshots of the live page into docs/img")
+
+// browser starts a headless Chromium. If there is none, the test is skipped, or fails in CI.
+func browser(t *testing.T) context.Context {
+	t.Helper()
+	testtier.Full(t)
+	path := ""
+	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
+		if found, err := exec.LookPath(name); err == nil {
+			path = found
+			break
+		}
+	}
+	if path == "" {
+		if os.Getenv("CI") == "true" {
+			t.Fatal("missing: chromium, which the live page tests need")
+		}
+		t.Skip("skipped: the live page tests need chromium (Debian: apt-get install chromium)")
+	}
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.NoSandbox,
+		chromedp.UserDataDir(t.TempDir()))
+	alloc, stopAlloc := chromedp.NewExecAllocator(context.WithoutCancel(t.Context()), opts...)
+	ctx, stop := chromedp.NewContext(alloc)
+	t.Cleanup(func() {
+		stop()
+		stopAlloc()
+	})
+	return ctx
+}
+
+// flakyEndpoint can be taken down, and rejects records that start with "bad ".
+type flakyEndpoint struct {
+	*httptest.Server
+	down atomic.Bool
+}
+
+func newFlakyEndpoint(t *testing.T) *flakyEndpoint {
+	e := &flakyEndpoint{}
+	e.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body := make([]byte, 64)
+		n, _ := r.Body.Read(body)
+		switch {
+		case e.down.Load():
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "down for maintenance", http.StatusServiceUnavailable)
+		case strings.HasPrefix(string(body[:n]), "bad "):
+			http.Error(w, `field "amount" is no number`, http.StatusUnprocessableEntity)
+		}
+	}))
+	t.Cleanup(e.Close)
+	return e
+}
+
+// load pushes until the returned function is called.
+func load(t *testing.T, dir string) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		p := weir.NewProducer(weir.ProducerOptions{
+			Path: filepath.Join(dir, "weir.sock"), BatchRecords: 20,
+			Linger: time.Millisecond,
+		})
+		tick := time.NewTicker(2 * time.Millisecond)
+		defer tick.Stop()
+		for i := 0; ctx.Err() == nil; i++ {
+			_ = p.Send(ctx, fmt.Appendf(nil, `{"order":%d,"item":"a thing"}`, i), func(weir.Outcome) {})
+			if i%4 == 0 {
+				<-tick.C
+			}
+		}
+		_ = p.Close(context.WithoutCancel(ctx))
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+// view is the page in the browser.
+type view struct {
+	t   *testing.T
+	ctx context.Context
+	log fmt.Stringer // the daemon's
+	// images is the screenshot directory.
+	images string
+}
+
+func (v view) do(steps ...chromedp.Action[chromedp.Void]) {
+	v.t.Helper()
+	if err := chromedp.Do(v.ctx, steps...); err != nil {
+		v.t.Fatalf("%v\n%s", err, v.log)
+	}
+}
+
+// eval evaluates a script in the page.
+func eval[T any](v view, script string) T {
+	v.t.Helper()
+	got, err := chromedp.Run(v.ctx, chromedp.Evaluate[T](script))
+	if err != nil {
+		v.t.Fatalf("%s: %v\n%s", script, err, v.log)
+	}
+	return got
+}
+
+// until waits until script evaluates to true in the page.
+func (v view) until(script string) {
+	v.t.Helper()
+	if _, err := chromedp.Run(v.ctx, chromedp.Poll[bool](script, chromedp.WithPollingInterval(50*time.Millisecond),
+		chromedp.WithPollingTimeout(time.Minute))); err != nil {
+		v.t.Fatalf("%s: %v; the page says %q\n%s", script, err, eval[string](v, "document.body.textContent"), v.log)
+	}
+}
+
+// awaitRefreshes waits for n more refreshes, so that the page shows the current state.
+func (v view) awaitRefreshes(n int) {
+	v.t.Helper()
+	v.until(fmt.Sprintf("Number(document.body.dataset.refreshes || 0) >= %d",
+		eval[int](v, "Number(document.body.dataset.refreshes || 0)")+n))
+}
+
+func (v view) text(id string) string {
+	v.t.Helper()
+	return eval[string](v, `document.getElementById("`+id+`").textContent`)
+}
+
+func (v view) scheme(name string) {
+	v.t.Helper()
+	_, err := chromedp.Call(v.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: name}},
+	})
+	if err != nil {
+		v.t.Fatal(err)
+	}
+}
+
+// screenshot takes a screenshot if -shoot is set.
+func (v view) screenshot(name string) {
+	v.t.Helper()
+	if !*shoot {
+		return
+	}
+	png, err := chromedp.Run(v.ctx, chromedp.FullScreenshot(100))
+	if err == nil {
+		err = os.WriteFile(filepath.Join(v.images, name+".png"), png, 0o644)
+	}
+	if err != nil {
+		v.t.Fatal(err)
+	}
+}
+
+// seedHistory writes an hour of fake history, with 1,500 records per second accepted and delivered.
+// change, if not nil, modifies each sample.
+func seedHistory(t *testing.T, dir string, change func(ago time.Duration, s *history.Sample)) {
+	t.Helper()
+	weirtest.Binary(t) // a build afterwards would age the history
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	folder, err := vfs.OpenPrivate(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer folder.Close()
+	h, err := history.Open(folder)
+	if err != nil {
+		t.Fatal(err)
+	}
+	now := time.Now()
+	for ago := time.Hour; ago > 0; ago -= history.Step {
+		wave := float32(1 + 0.1*math.Sin(ago.Minutes()/7))
+		s := history.Sample{
+			history.Accepted: 1500 * wave, history.Delivered: 1500 * wave, history.Age: 0.01,
+			history.AckTime: 0.002, history.Used: 4 << 20,
+		}
+		if change != nil {
+			change(ago, &s)
+		}
+		if err := h.Add(now.Add(-ago), s); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := h.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// seedRecord stores a record of the given age.
+func seedRecord(t *testing.T, dir string, age time.Duration) {
+	t.Helper()
+	log, err := wab.Open(dir, wab.Options{SegmentBytes: 1 << 20, Now: func() time.Time { return time.Now().Add(-age) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ticket, err := log.Shards()[0].Append(record.Durable, []byte("an old order"))
+	if err == nil {
+		err = ticket.Wait()
+	}
+	if err := errors.Join(err, log.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// An outage counts from before a restart only as far as records have waited since then.
+func TestOutageIsNoOlderThanItsBacklog(t *testing.T) {
+	for age, want := range map[time.Duration]string{0: " s ago)", 5 * time.Minute: "(5 min", time.Hour: "(20 min"} {
+		dir := filepath.Join(t.TempDir(), "data")
+		seedHistory(t, dir, pastOutage(20*time.Minute, 0))
+		seedRecord(t, dir, age)
+		end := newFlakyEndpoint(t)
+		end.down.Store(true)
+		weirtest.Start(t, dir, "--sink-url", end.URL)
+		var out string
+		launchtest.Until(t, "an outage in the status", func() bool {
+			out, _ = weirtest.Run(t, dir, "status")
+			return strings.Contains(out, "Nothing has been delivered since")
+		})
+		_, line, _ := strings.Cut(out, "Nothing has been delivered since")
+		line, _, _ = strings.Cut(line, "\n")
+		if !strings.Contains(line, want) || age == 0 && strings.Contains(line, "(20 min") {
+			t.Errorf("with a record that is %v old, the outage lasts since%s", age, line)
+		}
+	}
+}
+
+// pastOutage returns a change for seedHistory that adds an outage. began and ended are measured
+// back from now.
+func pastOutage(began, ended time.Duration) func(time.Duration, *history.Sample) {
+	return func(ago time.Duration, s *history.Sample) {
+		if ago > began || ago <= ended {
+			return
+		}
+		s[history.Delivered], s[history.Errors], s[history.State] = 0, 2, history.Failing
+		s[history.Age] = float32((began - ago).Seconds())
+		s[history.Backlog] = 1500 * s[history.Age]
+		s[history.Used] += 6 * s[history.Backlog]
+	}
+}
+
+// TestPage checks that in each typical situation the page shows what is wrong, since when, and what
+// to do.
+func TestPage(t *testing.T) {
+	images, err := filepath.Abs(filepath.Join("..", "..", "..", "..", "docs", "img"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	chromium := browser(t)
+	for _, c := range []struct {
+		name   string
+		past   func(time.Duration, *history.Sample)
+		args   []string
+		maxAge string
+		// waiting is the age of a record that an earlier run has left, while the endpoint is down.
+		waiting time.Duration
+		// begin sets up the situation.
+		begin func(t *testing.T, dir string, end *flakyEndpoint)
+		// The expected prefixes and levels of the three answers, and other text on the page.
+		accepted, delivered, space, levels string
+		more                               string
+	}{
+		{
+			name:     "idle",
+			past:     func(_ time.Duration, s *history.Sample) { *s = history.Sample{history.Used: 4 << 20} },
+			accepted: "Records are being accepted", delivered: "Everything has been delivered",
+			space:  "The log has space",
+			levels: "good good good",
+		},
+		{
+			name:     "load",
+			begin:    func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
+			accepted: "Records are being accepted", delivered: "", space: "The log has space", levels: "good good good",
+		},
+		{
+			name: "outage", past: pastOutage(20*time.Minute, 0), waiting: 20 * time.Minute,
+			begin:    func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
+			accepted: "Records are being accepted", delivered: "Nothing has been delivered since ", space: "The log",
+			levels: "good bad good", more: "(20 min",
+		},
+		{
+			name: "refusing",
+			begin: func(t *testing.T, dir string, _ *flakyEndpoint) {
+				for i := range 3 {
+					weirtest.PushText(t, dir, fmt.Sprintf("bad order %d", i))
+				}
+				launchtest.Until(t, "three final dead letters", func() bool {
+					weirtest.PushText(t, dir, "good order")
+					out, _ := weirtest.Run(t, dir, "status")
+					return strings.Contains(out, "3 records are dead")
+				})
+			},
+			accepted: "Records are being accepted", delivered: "3 records are dead.",
+			space:  "The log has space",
+			levels: "good warn good", more: "weir open",
+		},
+		{
+			name: "full", past: pastOutage(50*time.Minute, 0), waiting: 50 * time.Minute,
+			args: []string{"--sink-url", "http://127.0.0.1:1/orders"},
+			begin: func(t *testing.T, dir string, _ *flakyEndpoint) {
+				for range 50 {
+					weirtest.PushText(t, dir, strings.Repeat("a long order ", 1<<16))
+				}
+			},
+			accepted: "Records are being accepted", delivered: "Nothing has been delivered since ",
+			space:  "The log will be full in about",
+			levels: "good bad bad",
+		},
+		{
+			name: "loss",
+			past: func(_ time.Duration, s *history.Sample) { *s = history.Sample{} },
+			begin: func(t *testing.T, dir string, end *flakyEndpoint) {
+				weirtest.PushText(t, dir, "a delivered order")
+				weirtest.Await(t, dir, func(s weirtest.ShownStatus) bool { return s.Backlog == 0 })
+				end.down.Store(true)
+				for range 3 {
+					weirtest.PushText(t, dir, "an order")
+				}
+			},
+			maxAge:   "2s",
+			accepted: "Records are being accepted", delivered: "weir has lost ", space: "The log has space",
+			levels: "good bad good", more: "Given up: ",
+		},
+		{
+			name: "recovered", past: pastOutage(40*time.Minute, 20*time.Minute),
+			begin:    func(t *testing.T, dir string, _ *flakyEndpoint) { t.Cleanup(load(t, dir)) },
+			accepted: "Records are being accepted", delivered: "", space: "The log has space", levels: "good good good",
+			more: "Deliveries last failed from ",
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			t.Setenv("WEIR_WAB_MAX_BYTES", "64MiB")
+			t.Setenv("WEIR_WAB_SEGMENT_BYTES", "1MiB")
+			t.Setenv("WEIR_DRAIN_MAX_AGE", cmp.Or(c.maxAge, "0s"))
+			end, dir := newFlakyEndpoint(t), "weir-data"
+			seedHistory(t, dir, c.past)
+			if c.waiting > 0 {
+				seedRecord(t, dir, c.waiting)
+				end.down.Store(true)
+			}
+			p, addr := weirtest.StartWithPage(t, dir, append([]string{
+				"--sink", "http", "--sink-url",
+				end.URL + "/orders?token=s3cret",
+			}, c.args...)...)
+			if c.begin != nil {
+				c.begin(t, dir, end)
+			}
+			v := view{t, chromium, p.Log, images}
+			v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate("http://"+addr+"/"))
+			v.scheme("light")
+			v.until(`["accepted", "delivered", "space"].map(id => document.getElementById(id).className).join(" ") === "` + c.levels + `"`)
+			v.until(`document.body.textContent.includes("` + c.more + `")`)
+			v.until(`document.querySelectorAll("canvas").length === 6`)
+			if *shoot {
+				v.awaitRefreshes(14) // so that the charts include samples from this run
+			}
+			for id, want := range map[string]string{
+				"accepted": c.accepted, "delivered": c.delivered,
+				"space": c.space,
+			} {
+				v.until(`document.getElementById("` + id + `").textContent.startsWith("` + want + `")`)
+			}
+			if body := eval[string](v, "document.body.textContent"); strings.Contains(body, "s3cret") ||
+				strings.Contains(body, "maintenance") || strings.Contains(body, "amount") {
+				t.Errorf("the public page leaks the sink's secrets or responses: %s", body)
+			}
+			if n := eval[int](v,
+				`[...document.querySelectorAll("section, canvas, [role=region], ul, button")].filter(e => !e.closest("[hidden]") && !(e.getAttribute("aria-label") || e.textContent.trim() || document.getElementById(e.getAttribute("aria-labelledby")))).length`); n != 0 {
+				t.Errorf("%d parts have no name for a screen reader", n)
+			}
+			v.until(`document.getElementById("balance").innerText.includes("/orders") &&
+				document.getElementById("balance").offsetTop < document.getElementById("rates").offsetTop`)
+			v.screenshot("page-" + c.name)
+			v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
+			v.awaitRefreshes(1)
+			v.screenshot("page-" + c.name + "-phone")
+			if width := eval[int](v, "document.documentElement.scrollWidth"); width != 390 {
+				t.Errorf("on a phone the page is %d wide, want 390", width)
+			}
+			if top := eval[float64](v, `document.getElementById("space").getBoundingClientRect().bottom`); top > 844 {
+				t.Errorf("on a phone the answers end at %v, below the first screen", top)
+			}
+		})
+	}
+}
+
+// TestOwnersPage operates the weir open page with the keyboard, then checks that the page notices
+// when the daemon dies.
+func TestOwnersPage(t *testing.T) {
+	chromium := browser(t)
+	t.Chdir(t.TempDir())
+	end, dir := newFlakyEndpoint(t), "weir-data"
+	p := weirtest.Start(t, dir, "--sink", "http", "--sink-url", end.URL)
+	for i := range 2 {
+		weirtest.PushText(t, dir, fmt.Sprintf("bad order %d \u202egnp.exe", i))
+	}
+	open := launchtest.Start(t, exec.Command(weirtest.Binary(t), "open", "--print", "--data-dir", dir))
+	address := open.AwaitLine(open.Out, "")
+	v := view{t: t, ctx: chromium, log: p.Log}
+	v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(address))
+	v.until(`document.querySelectorAll("#dead tr").length === 3`)
+	if dead := v.text("dead"); !strings.Contains(dead, `field "amount" is no number`) ||
+		!strings.Contains(dead, "422") || !strings.Contains(dead, "parked") {
+		t.Errorf("dead letters %q", dead)
+	}
+	for range 2 {
+		resp, err := http.Get(strings.TrimSpace(address))
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusForbidden {
+			t.Errorf("the address works again: %s", resp.Status)
+		}
+	}
+
+	press := func(button string) {
+		t.Helper()
+		v.do(chromedp.Focus(button), chromedp.KeyEvent("\r"))
+	}
+	press("#dead tr:nth-child(2) td:last-child button:nth-child(1)")
+	v.until(`document.getElementById("letter").open && document.getElementById("letter-text").textContent.includes("bad order")`)
+	if text := v.text("letter-text"); !strings.Contains(text, `\u202egnp.exe`) {
+		t.Errorf("the record can change the direction of text: %q", text)
+	}
+	v.do(chromedp.KeyEvent("\x1b"))
+	v.until(`!document.getElementById("letter").open`)
+	v.do(chromedp.EmulateViewport(390, 844))
+	v.until(`(document.querySelector("details").open = true) && document.documentElement.scrollWidth <= 390 &&
+		[...document.querySelectorAll("#dead button")].every(b => b.getBoundingClientRect().right <= 390)`)
+	v.until(`[...document.querySelectorAll("#dead td.n")].slice(0, 3)
+		.map(td => getComputedStyle(td, "::before").content).join() === '"Status","Attempts","Size"'`)
+	eval[bool](v, "(window.confirm = () => true)()")
+	press("#dead tr:nth-child(2) td:last-child button:nth-child(3)")
+	v.until(`document.querySelectorAll("#dead tr").length === 2`)
+	press("#pause")
+	v.until(`document.getElementById("delivered").textContent.includes("paused")`)
+	press("#pause")
+	v.until(`document.getElementById("delivered").textContent.includes("1 record is parked")`)
+
+	p.Kill()
+	v.until(`document.getElementById("accepted").textContent.includes("is not responding")`)
+	if title := eval[string](v, "document.title"); title != "! weir" {
+		t.Errorf("title %q", title)
+	}
+}
+
+// Another website opened in a local browser cannot read the status or change anything, by any means
+// that the browser offers.
+func TestAnotherPageReadsNothing(t *testing.T) {
+	chromium := browser(t)
+	dir := filepath.Join(t.TempDir(), "data")
+	p, addr := weirtest.StartWithPage(t, dir)
+	evil := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/html")
+		fmt.Fprintf(w, `<!DOCTYPE html><title>waits</title><iframe id="frame" src="http://%[1]s/"></iframe><iframe name="posted"></iframe>
+<form id="form" method="post" target="posted" enctype="text/plain" action="http://%[1]s/api/v1/drain/pause"><input name="x"></form>
+<script src="http://%[1]s/api/v1/status"></script><script>
+(async () => {
+	const read = [];
+	for (const path of ["api/v1/status", "api/v1/deadletters", "api/v1/history", "metrics", ""]) {
+		for (const options of [{}, { mode: "no-cors" }, { credentials: "include" }, { method: "POST", mode: "no-cors", body: "{}" }]) {
+			try {
+				const text = await (await fetch("http://%[1]s/" + path, options)).text();
+				if (text) read.push(path + ": " + text);
+			} catch {}
+		}
+	}
+	document.getElementById("form").submit();
+	try { read.push(document.getElementById("frame").contentDocument.body.textContent); } catch {}
+	await fetch("http://%[1]s/api/v1/drain/pause", { method: "POST", mode: "no-cors" }).catch(() => {});
+	document.title = "read: " + read.join();
+})();
+</script>`, addr)
+	}))
+	defer evil.Close()
+	view{t: t, ctx: chromium, log: p.Log}.do(chromedp.Navigate("about:blank")) // starts the browser
+	for _, host := range []string{"127.0.0.1", "localhost"} {
+		// In the same tab, the end of the last page's form would pass for the load of this page.
+		tab, closeTab := chromedp.NewContext(chromium)
+		defer closeTab()
+		v := view{t: t, ctx: tab, log: p.Log}
+		v.do(chromedp.Navigate(strings.Replace(evil.URL, "127.0.0.1", host, 1)))
+		v.until(`document.title.startsWith("read:")`)
+		if title := eval[string](v, "document.title"); title != "read:" {
+			t.Errorf("from %s it says %q, want nothing", host, title)
+		}
+	}
+	if st := weirtest.StatusOf(t, dir); st.Paused {
+		t.Error("delivery was paused")
+	}
+}
+
+// TestBrokerPage checks a broker's page before and after its messages are consumed.
+func TestBrokerPage(t *testing.T) {
+	images, err := filepath.Abs(filepath.Join("..", "..", "..", "..", "docs", "img"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	chromium, dir := browser(t), t.TempDir()
+	weida := launchtest.Build(t, "cmd/weida")
+	t.Chdir(dir)
+	p := launchtest.Start(t, exec.Command(weida, "broker", "run", "--queue", "/orders", "--anybody", "--listen",
+		"127.0.0.1:0", "--admin", "127.0.0.1:0"))
+	address := p.AwaitLine(p.Out, "")
+	command := func(args ...string) {
+		t.Helper()
+		if out, err := exec.CommandContext(t.Context(), weida, args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	page := regexp.MustCompile(`admin="?(127\.0\.0\.1:\d+)`)
+	log := p.AwaitText(p.Log, page.MatchString)
+	v := view{t, chromium, p.Log, images}
+	v.do(chromedp.EmulateViewport(1200, 500), chromedp.Navigate("http://"+page.FindStringSubmatch(log)[1]+"/"))
+	v.scheme("light")
+	v.until(`document.getElementById("processed").textContent.includes("Everything is processed")`)
+	command("request", address, "--data", "an order")
+	v.until(`document.getElementById("processed").textContent.includes("No consumers for /orders")`)
+	v.screenshot("page-broker")
+	v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
+	v.until("innerWidth === 390")
+	v.screenshot("page-broker-phone")
+	if width := eval[int](v, "document.documentElement.scrollWidth"); width != 390 {
+		t.Errorf("on a phone the page is %d wide, want 390", width)
+	}
+	command("sub", address, "--queue", "--count", "1")
+	v.until(`document.getElementById("processed").textContent.includes("Everything is processed")`)
+}
