@@ -18,7 +18,6 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/internal/connectors/amqp1"
-	"github.com/weir-agent/weir/internal/connectors/nng"
 	"github.com/weir-agent/weir/internal/connectors/socket"
 	"github.com/weir-agent/weir/internal/connectors/zeromq"
 	"github.com/weir-agent/weir/weida/connector"
@@ -172,7 +171,7 @@ func (s *Spec) planSocket(scheme string) (*plan, error) {
 		MaxConnections: cmp.Or(s.MaxConnections, DefaultMaxConnections),
 		Greet: func(conn net.Conn) (socket.Codec, error) {
 			if scheme == "nng" {
-				return nng.Greet(conn, map[string]nng.Role{"push": nng.Push, "pull": nng.Pull}[kind], maxBytes)
+				return greetNNG(conn, map[string]nngRole{"push": nngPush, "pull": nngPull}[kind], maxBytes)
 			}
 			return zeromq.Greet(conn, zeromq.Options{
 				Type: strings.ToUpper(kind), Prefix: prefix, TopicFrame: s.Convert == ConvertTopicFrame,

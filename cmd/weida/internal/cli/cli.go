@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/weida/wire"
 )
 
@@ -22,7 +21,7 @@ func Main(args []string, in io.Reader, out, errOut io.Writer) int {
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errOut)
-	return exit.Status(command.Run(root, args, errOut))
+	return exitStatus(command.Run(root, args, errOut))
 }
 
 // New returns the root command. All commands use cobra's input and output streams.

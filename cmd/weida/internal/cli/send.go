@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/weida"
 )
@@ -77,7 +76,7 @@ func newSend() *cobra.Command {
 
 func (o *sendCmd) check() error {
 	if o.repeat && !o.confirm {
-		return exit.Usage(errors.New("--repeat requires --confirm"))
+		return command.Usage(errors.New("--repeat requires --confirm"))
 	}
 	return cmp.Or(o.topics.check(&o.frames), o.frames.check())
 }

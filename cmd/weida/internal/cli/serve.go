@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/cmd/weida/internal/peerflags"
 	"github.com/weir-agent/weir/weida"
 )
@@ -92,15 +91,15 @@ func (o *serveCmd) check(cmd *cobra.Command) error {
 		}
 	}
 	if kinds != 1 {
-		return exit.Usage(errors.New("exactly one of --echo, --sink and --pub is required"))
+		return command.Usage(errors.New("exactly one of --echo, --sink and --pub is required"))
 	}
 	for name, fits := range o.applicableFlags() {
 		if !fits && cmd.Flags().Changed(name) {
-			return exit.Usage(fmt.Errorf("--%s does not apply in this mode (see %s --help)", name, cmd.CommandPath()))
+			return command.Usage(fmt.Errorf("--%s does not apply in this mode (see %s --help)", name, cmd.CommandPath()))
 		}
 	}
 	if o.count < 0 || o.subscribers < 0 {
-		return exit.Usage(errors.New("--count and --subscribers cannot be negative"))
+		return command.Usage(errors.New("--count and --subscribers cannot be negative"))
 	}
 	return cmp.Or(o.topics.check(&o.frames), o.frames.check())
 }

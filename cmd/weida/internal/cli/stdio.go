@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
+	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/weida"
 )
@@ -34,10 +34,10 @@ func (f *frames) register(cmd *cobra.Command) {
 func (f *frames) check() error {
 	var err error
 	if f.framing, err = framing.Parse(f.name); err != nil {
-		return exit.Usage(fmt.Errorf("--framing: %w", err))
+		return command.Usage(fmt.Errorf("--framing: %w", err))
 	}
 	if f.maxBytes < 1 {
-		return exit.Usage(fmt.Errorf("--max-bytes: %d: must be at least 1", f.maxBytes))
+		return command.Usage(fmt.Errorf("--max-bytes: %d: must be at least 1", f.maxBytes))
 	}
 	return nil
 }
@@ -181,9 +181,9 @@ type topics struct {
 func (t *topics) check(f *frames) error {
 	switch {
 	case t.prefixed && t.topic != "":
-		return exit.Usage(errors.New("--topic and --topics are mutually exclusive"))
+		return command.Usage(errors.New("--topic and --topics are mutually exclusive"))
 	case t.prefixed && f.name == framing.Raw.String():
-		return exit.Usage(errors.New("--topics cannot be used with --framing raw"))
+		return command.Usage(errors.New("--topics cannot be used with --framing raw"))
 	}
 	return nil
 }

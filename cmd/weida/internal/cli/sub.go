@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -55,7 +54,7 @@ func newSub() *cobra.Command {
 	f.BoolVar(&o.topics, "topics", false, "print the topic and a tab before each message")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.count < 0 {
-			return exit.Usage(fmt.Errorf("--count: %d is negative", o.count))
+			return command.Usage(fmt.Errorf("--count: %d is negative", o.count))
 		}
 		if err := o.frames.check(); err != nil {
 			return err

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/weida/cluster"
@@ -64,7 +64,7 @@ func newConnectorCreate() *cobra.Command {
 		if *maxBytes != "" {
 			n, err := units.ParseSize(*maxBytes)
 			if err != nil {
-				return exit.Usage(fmt.Errorf("--max-message-bytes: %w", err))
+				return command.Usage(fmt.Errorf("--max-message-bytes: %w", err))
 			}
 			spec.MaxMessageBytes = int(n)
 		}

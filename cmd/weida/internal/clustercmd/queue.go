@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/weida/cluster"
 )
@@ -92,7 +92,7 @@ func changedFields(cmd *cobra.Command) (fields map[string]any, err error) {
 			}
 		}
 		if e != nil {
-			err = exit.Usage(fmt.Errorf("--%s: %w", f.Name, e))
+			err = command.Usage(fmt.Errorf("--%s: %w", f.Name, e))
 		}
 	})
 	return fields, err

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
+	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
 )
@@ -41,7 +41,7 @@ func (i *Identity) Dir() (string, error) {
 	}
 	config, err := os.UserConfigDir()
 	if err != nil {
-		return "", exit.Usage(fmt.Errorf("no default identity directory (%w): use --identity", err))
+		return "", command.Usage(fmt.Errorf("no default identity directory (%w): use --identity", err))
 	}
 	return filepath.Join(config, "weida"), nil
 }
@@ -61,7 +61,7 @@ func trust(pins []string, anchors string) (weida.Trust, error) {
 	for _, s := range pins {
 		f, err := weida.ParseFingerprint(s)
 		if err != nil {
-			return t, exit.Usage(fmt.Errorf("%q: %w", s, err))
+			return t, command.Usage(fmt.Errorf("%q: %w", s, err))
 		}
 		t = t.WithPins(f)
 	}
@@ -69,7 +69,7 @@ func trust(pins []string, anchors string) (weida.Trust, error) {
 		return t, nil
 	}
 	t, err := t.WithAnchorFile(anchors)
-	return t, exit.Usage(err)
+	return t, command.Usage(err)
 }
 
 // Client holds the flags of a command that dials.
@@ -177,7 +177,7 @@ func ParseAddress(s string) (weida.Address, error) {
 		err = errInproc
 	}
 	if err != nil {
-		return weida.Address{}, exit.Usage(fmt.Errorf("%s: %w", s, err))
+		return weida.Address{}, command.Usage(fmt.Errorf("%s: %w", s, err))
 	}
 	return a, nil
 }
@@ -192,29 +192,29 @@ func ParseListenAddr(address string) (ListenAddr, error) {
 	}
 	i := strings.IndexByte(remote, '/')
 	if i < 0 || strings.Contains(remote[:i], "@") {
-		return ListenAddr{}, exit.Usage(fmt.Errorf("%s: %w: expected %s://host:port/path, without a fingerprint",
+		return ListenAddr{}, command.Usage(fmt.Errorf("%s: %w: expected %s://host:port/path, without a fingerprint",
 			address, weida.ErrInvalidAddress, scheme))
 	}
-	return ListenAddr{Path: remote[i:], scheme: scheme, remote: remote[:i]}, exit.Usage(weida.CheckPath(remote[i:]))
+	return ListenAddr{Path: remote[i:], scheme: scheme, remote: remote[:i]}, command.Usage(weida.CheckPath(remote[i:]))
 }
 
 // Bind binds l to p.
 func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
 	if p.scheme != weida.SchemeWeb && (s.web.Plain || len(s.web.Origins) > 0) {
-		return nil, exit.Usage(errors.New("--origin and --plain need a web:// address"))
+		return nil, command.Usage(errors.New("--origin and --plain need a web:// address"))
 	}
 	if err := s.web.Check(); err != nil {
-		return nil, exit.Usage(fmt.Errorf("--origin: %w", err))
+		return nil, command.Usage(fmt.Errorf("--origin: %w", err))
 	}
 	if s.certFile != "" || s.keyFile != "" {
 		servesHTTPS := p.scheme == weida.SchemeWeb && !s.web.Plain
 		if !servesHTTPS || s.certFile == "" || s.keyFile == "" {
-			return nil, exit.Usage(errors.New(
+			return nil, command.Usage(errors.New(
 				"--cert-file and --key-file need each other, a web:// address and no --plain"))
 		}
 		certificate, err := weida.IdentityFromFiles(s.certFile, s.keyFile)
 		if err != nil {
-			return nil, exit.Usage(fmt.Errorf("--cert-file: %w", err))
+			return nil, command.Usage(fmt.Errorf("--cert-file: %w", err))
 		}
 		s.web.Certificate = certificate
 	}

@@ -18,8 +18,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 )
 
 // adminFlags holds the flags of a command that queries a broker.
@@ -175,7 +175,7 @@ func newTail() *cobra.Command {
 
 func checkLimit(n int) error {
 	if n < 1 || n > brokerapi.MaxMessages {
-		return exit.Usage(fmt.Errorf("--limit %d is not between 1 and %d", n, brokerapi.MaxMessages))
+		return command.Usage(fmt.Errorf("--limit %d is not between 1 and %d", n, brokerapi.MaxMessages))
 	}
 	return nil
 }

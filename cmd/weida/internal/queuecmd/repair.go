@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/cmd/weida/internal/exit"
 )
 
 func newRequeue() *cobra.Command {
@@ -28,7 +28,7 @@ func newRequeue() *cobra.Command {
 	limit := cmd.Flags().IntP("limit", "n", 0, "move only this many of the oldest; 0 means all")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *limit < 0 {
-			return exit.Usage(fmt.Errorf("--limit is %d; it must not be negative", *limit))
+			return command.Usage(fmt.Errorf("--limit is %d; it must not be negative", *limit))
 		}
 		client := brokerapi.NewClient(l.admin)
 		queues, err := client.Queues(cmd.Context())
@@ -58,7 +58,7 @@ func targetOf(queues []brokerapi.Queue, from, to string) (brokerapi.Queue, error
 	}
 	origins := slices.DeleteFunc(slices.Clone(queues), func(q brokerapi.Queue) bool { return q.DeadLetter != from })
 	if len(origins) != 1 {
-		return brokerapi.Queue{}, exit.Usage(fmt.Errorf(
+		return brokerapi.Queue{}, command.Usage(fmt.Errorf(
 			"%s holds the dead letters of %d queues: say with --to where its messages go", from, len(origins)))
 	}
 	return origins[0], nil
@@ -99,7 +99,7 @@ func newPurge() *cobra.Command {
 			return fmt.Errorf("%s cannot be purged now; its state is %s", q.Path, q.State)
 		}
 		if !*yes {
-			return exit.Usage(fmt.Errorf("this would delete %d messages from %s: pass --yes to confirm",
+			return command.Usage(fmt.Errorf("this would delete %d messages from %s: pass --yes to confirm",
 				q.Messages-q.Unsettled-q.Dead, q.Path))
 		}
 		done, err := client.Purge(cmd.Context(), q.Path)

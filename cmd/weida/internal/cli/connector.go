@@ -1,5 +1,6 @@
-// Package connectorcmd implements `weida connector list`. Package clustercmd adds create and delete.
-package connectorcmd
+//go:build linux || darwin
+
+package cli
 
 import (
 	"encoding/json"
@@ -15,19 +16,19 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 )
 
-// Command returns `weida connector`.
-func Command() *cobra.Command {
+// newConnector returns `weida connector`. Package clustercmd adds create and delete.
+func newConnector() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "connector",
 		Short: "Forward messages between queues and MQTT, AMQP, NATS, Kafka, ZeroMQ or NNG",
 		Long: "A connector feeds a queue from another messaging system, or drains it into one. A single broker " +
 			"has a [[connector]] table for each in its configuration.",
 	}
-	cmd.AddCommand(newList())
+	cmd.AddCommand(newConnectorList())
 	return cmd
 }
 
-func newList() *cobra.Command {
+func newConnectorList() *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the connectors and their states", Args: cobra.NoArgs}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON")
 	admin := cmd.Flags().String("admin", filepath.Join("weida-data", "admin.sock"),

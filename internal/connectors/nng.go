@@ -1,8 +1,4 @@
-// Package nng speaks the pipeline protocol of NNG and nanomsg over TCP.
-//
-// Each side first sends 8 bytes: 00 'S' 'P' 00, its protocol number in two bytes, and 00 00. A message
-// is its length in 8 bytes and its body. Numbers are big-endian. Nothing is acknowledged.
-package nng
+package connectors
 
 import (
 	"bufio"
@@ -16,26 +12,27 @@ import (
 	"github.com/weir-agent/weir/weida/connector"
 )
 
-// Role is a protocol number.
-type Role byte
+// nngRole is a protocol number.
+type nngRole byte
 
 // The two ends of a pipeline.
 const (
-	Push Role = 0x50
-	Pull Role = 0x51
+	nngPush nngRole = 0x50
+	nngPull nngRole = 0x51
 )
 
-func (r Role) greeting() [8]byte { return [8]byte{0, 'S', 'P', 0, 0, byte(r), 0, 0} }
+func (r nngRole) greeting() [8]byte { return [8]byte{0, 'S', 'P', 0, 0, byte(r), 0, 0} }
 
-type codec struct {
+// nngCodec speaks the pipeline protocol of NNG and nanomsg over TCP.
+type nngCodec struct {
 	conn     net.Conn
 	in       *bufio.Reader
 	maxBytes int
 }
 
-// Greet performs the handshake as role. maxBytes limits incoming messages.
-func Greet(conn net.Conn, role Role, maxBytes int) (socket.Codec, error) {
-	c := &codec{conn, bufio.NewReader(conn), maxBytes}
+// greetNNG performs the handshake as role. maxBytes limits incoming messages.
+func greetNNG(conn net.Conn, role nngRole, maxBytes int) (socket.Codec, error) {
+	c := &nngCodec{conn, bufio.NewReader(conn), maxBytes}
 	greeting := role.greeting()
 	if _, err := conn.Write(greeting[:]); err != nil {
 		return nil, err
@@ -43,9 +40,9 @@ func Greet(conn net.Conn, role Role, maxBytes int) (socket.Codec, error) {
 	if _, err := io.ReadFull(c.in, greeting[:]); err != nil {
 		return nil, fmt.Errorf("read the NNG greeting: %w", err)
 	}
-	other, name := Pull, "pull"
-	if role == Pull {
-		other, name = Push, "push"
+	other, name := nngPull, "pull"
+	if role == nngPull {
+		other, name = nngPush, "push"
 	}
 	if greeting != other.greeting() {
 		return nil, fmt.Errorf("the peer is not an NNG %s socket: it began with %q", name, greeting[:])
@@ -53,7 +50,7 @@ func Greet(conn net.Conn, role Role, maxBytes int) (socket.Codec, error) {
 	return c, nil
 }
 
-func (c *codec) Read() (*connector.Message, error) {
+func (c *nngCodec) Read() (*connector.Message, error) {
 	var length [8]byte
 	if _, err := io.ReadFull(c.in, length[:]); err != nil {
 		return nil, err
@@ -70,7 +67,7 @@ func (c *codec) Read() (*connector.Message, error) {
 	return &connector.Message{Body: body.Bytes()}, err
 }
 
-func (c *codec) Write(m *connector.Message) error {
+func (c *nngCodec) Write(m *connector.Message) error {
 	parts := net.Buffers{binary.BigEndian.AppendUint64(nil, uint64(len(m.Body))), m.Body}
 	_, err := parts.WriteTo(c.conn)
 	return err
