@@ -59,8 +59,8 @@ go-version:
 	@$(GO) list -m >/dev/null || { echo "weir needs Go $$(sed -n 's/^go //p' go.mod) or later." \
 		"Install it from https://go.dev/dl/, and put its bin directory first in your PATH." >&2; exit 1; }
 
-test-short: go-version ## run the quick tests, without those of the binaries
-	$(GO) test -short ./...
+test-short: go-version ## run the quick tests, without the end-to-end tests
+	$(GO) test -short $(call except,$(WEIR_E2E) $(WEIDA_E2E))
 
 test: go-version ## test every Go package and the binaries, with nothing but Go (PACKAGES=./wab selects)
 	@$(GO) run ./internal/test/cmd/testrun $(GO) test -json $(TEST_FLAGS) -short -parallel 4 $(or $(PACKAGES),./...)

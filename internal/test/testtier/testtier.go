@@ -2,24 +2,19 @@
 package testtier
 
 import (
-	"os"
 	"runtime/debug"
 	"slices"
 	"testing"
 )
 
-const (
-	// LeftOut is the reason that a skipped test gives if it runs without -short.
-	LeftOut = "left out by -short"
-	// BinariesVariable is set by make test. It keeps the tests that call Binaries under -short.
-	BinariesVariable = "TEST_BINARIES"
-)
+// LeftOut is the reason that a skipped test gives if it runs without -short.
+const LeftOut = "left out by -short"
 
-// Binaries marks a test that needs an ordinary build of this module. go test -short skips it, but make
-// test runs it.
+// Binaries marks a test that needs an ordinary build of this module. make test-race skips it, because the race
+// detector cannot see into another process.
 func Binaries(t testing.TB) {
 	t.Helper()
-	if os.Getenv(BinariesVariable) == "" {
+	if Race() {
 		Full(t)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"syscall"
 
 	"github.com/weir-agent/weir/internal/ownership"
-	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 func main() {
@@ -78,5 +77,5 @@ func environment() []string {
 	if !shortTempDir.MatchString(os.TempDir()) {
 		env = append(env, "TMPDIR=/tmp")
 	}
-	return append(env, testtier.BinariesVariable+"=1")
+	return env
 }
