@@ -270,10 +270,7 @@ func wantOutputs(t *testing.T, blocks []block, out string) {
 // starting the daemon.
 func script(t *testing.T, file string, blocks []block) string {
 	t.Helper()
-	makefile, err := os.ReadFile("../../../../Makefile")
-	if err != nil {
-		t.Fatal(err)
-	}
+	targets := makeTargets(t)
 	var b strings.Builder
 	b.WriteString("set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT\n")
 	for _, one := range blocks {
@@ -287,7 +284,7 @@ func script(t *testing.T, file string, blocks []block) string {
 		for line := range strings.Lines(one.text) {
 			target, isMake := strings.CutPrefix(strings.TrimSpace(strings.SplitN(line, "#", 2)[0]), "make ")
 			switch {
-			case isMake && !strings.Contains(string(makefile), "\n"+target+":"):
+			case isMake && !slices.Contains(targets, target):
 				t.Errorf("%s:%d: the Makefile has no target %s", file, one.line, target)
 			case isMake && target == "run":
 				b.WriteString("bin/weir run & bin/weir health --wait 10s\n")
@@ -298,6 +295,21 @@ func script(t *testing.T, file string, blocks []block) string {
 		}
 	}
 	return b.String()
+}
+
+// makeTargets returns the targets of the Makefile and of the files that it includes.
+func makeTargets(t *testing.T) (targets []string) {
+	included, _ := filepath.Glob("../../../../mk/*.mk") // the pattern is valid
+	for _, file := range append(included, "../../../../Makefile") {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range regexp.MustCompile(`(?m)^([a-z0-9-]+):`).FindAllSubmatch(text, -1) {
+			targets = append(targets, string(m[1]))
+		}
+	}
+	return targets
 }
 
 // install makes a program available under another path.
@@ -473,7 +485,7 @@ func TestNamesInDocumentsExist(t *testing.T) {
 			return err
 		case d.IsDir() && slices.Contains([]string{".git", "bin", "node_modules", "target"}, name):
 			return filepath.SkipDir
-		case filepath.Ext(name) != ".go" && filepath.Ext(name) != ".md" && name != "Makefile":
+		case filepath.Ext(name) != ".go" && filepath.Ext(name) != ".md":
 			return nil
 		}
 		content, err := os.ReadFile(path)
@@ -482,11 +494,6 @@ func TestNamesInDocumentsExist(t *testing.T) {
 		}
 		if filepath.Ext(name) == ".md" {
 			texts[path] = string(content)
-		}
-		if name == "Makefile" {
-			for _, m := range regexp.MustCompile(`(?m)^([a-z0-9-]+):`).FindAllSubmatch(content, -1) {
-				there["make "+string(m[1])] = true
-			}
 		}
 		if filepath.Ext(name) != ".go" {
 			return nil
@@ -502,6 +509,9 @@ func TestNamesInDocumentsExist(t *testing.T) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, target := range makeTargets(t) {
+		there["make "+target] = true
 	}
 	names := regexp.MustCompile(`(?m)(?:[\w.-]+/)*\w+\.go\b|\b(?:Test|Fuzz|Benchmark)[A-Z]\w+|(?:\x60|^)make [a-z0-9-]+`)
 	n := 0

@@ -1,0 +1,73 @@
+# Demonstrations, generated files, linters and packaging.
+
+GUARDED := ./internal/test/compattest $(dir $(wildcard ./cmd/*/internal/*/compat_test.go))
+GOFUMPT := mvdan.cc/gofumpt@v0.12.0
+STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
+
+##@ Demonstrations
+.PHONY: demo demo-fleet
+
+demo: build ## push 20,000 records through two SIGKILLs and an outage, and check that none is lost
+	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir
+
+demo-fleet: build ## send records from three edges to a hub, directly and through a broker, and kill each program
+	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir -fleet $(BIN)/weida
+
+##@ Generated files
+.PHONY: docs snapshots
+
+docs: ## regenerate the reference pages from the code
+	$(GO) test -vet=off -count=1 ./weida -run AliasesList -args -update-names
+	$(GO) run ./cmd/weir/internal/docgen -docs docs
+	$(GO) run ./cmd/weida broker config reference >docs/broker-configuration.md
+	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida-commands.md
+
+snapshots: ## record additions to the API, commands, settings, routes, JSON and metrics (docs/compatibility.md)
+	SNAPSHOTS=record $(GO) test -vet=off -count=1 $(GUARDED)
+	SNAPSHOTS=record $(GO) test -vet=off -count=1 -tags cluster $(filter ./cmd/weida/%,$(GUARDED))
+
+##@ Linters
+.PHONY: lint-go lint-platforms lint-test vulnerabilities
+
+lint-go lint-platforms: export GOGC = 400
+lint-go: ## check the Go code: formatting, layers, vet and staticcheck
+	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
+		if [ -n "$$bad" ]; then echo "not formatted (run: go run $(GOFUMPT) -w .):"; echo "$$bad"; exit 1; fi
+	@for tag in $$(git grep -h --untracked '^//go:build ' '*.go' | cut -d' ' -f2- | tr -cs a-z0-9 '\n' | sort -u); do \
+		case ,$(TEST_TAGS),$(NO_SINKS),nostamp,purego,amd64,linux,darwin,windows,unix, in *,$$tag,*) ;; \
+		*) echo "no target lints or tests the build tag $$tag: add it to mk/tests.mk"; exit 1;; esac; done
+	$(GO) vet ./...
+	$(GO) vet -tags purego ./internal/storage/batchhash
+	$(GO) vet -tags $(TEST_TAGS) ./...
+	$(GO) vet -tags $(NO_SINKS) ./sinks/... ./cmd/weir/...
+	$(GO) run $(STATICCHECK) -tags $(TEST_TAGS) ./...
+	$(GO) run $(STATICCHECK) -tags $(NO_SINKS) -tests=false -checks inherit,-U1000 ./sinks/... ./cmd/...
+	$(TEST) ./internal/test/layers
+
+# With -trimpath, the macOS checks share their compiled packages with the release.
+lint-platforms: DARWIN := GOOS=darwin GOARCH=arm64 CGO_ENABLED=0
+lint-platforms: ## build and vet for macOS and Windows, which compiles every dependency twice more
+	$(DARWIN) $(GO) build -trimpath ./cmd/weir/... ./cmd/weida/... ./wab/... ./clients/go/...
+	$(DARWIN) $(GO) vet -trimpath ./weida/... ./cmd/weida/...
+	GOOS=windows $(GO) vet ./weida ./weida/wire ./weida/transport/... ./cmd/weida $(WEIDA_E2E)
+
+lint-test: ## check that each linter of the other languages rejects a planted bad file
+	.ci/lint/test
+
+vulnerabilities: ## scan reachable code for known vulnerabilities
+	@out=$$($(GO) run $(VULNCHECK) ./cmd/weir ./cmd/weida ./clients/go 2>&1); status=$$?; echo "$$out"; \
+		case $$out in *"fetching vulnerabilities"*|*"no such host"*|*"connection refused"*|*timeout*) \
+		echo "the vulnerability database cannot be reached, so nothing was checked" >&2;; esac; exit $$status
+
+##@ Packaging
+.PHONY: deb package-check prerelease
+
+deb: go-version ## build Debian packages for amd64 and arm64 into dist/
+	deploy/build.sh deb-amd64 deb-arm64
+
+package-check: ## check that the release is reproducible, and that the package installs, starts and uninstalls cleanly
+	deploy/check.sh
+
+prerelease: ## run all that CI leaves out, before a version is finished (Debian, as root)
+	.ci/prerelease

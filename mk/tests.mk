@@ -1,0 +1,120 @@
+# docs/testing.md describes the tiers. A suite is a list of packages or a build tag.
+TEST_TAGS := cluster,faults,servers,long
+RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d
+NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
+SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
+# These tests run daemons in parallel, so the heavier targets take one package at a time, with -p 1.
+WEIR_E2E := ./cmd/weir/e2e/...
+WEIDA_E2E := ./cmd/weida/e2e/...
+RECEIVERS := ./sinks/httpsink/receivertest
+SENDERS := ./sources/httpsource/sendertest
+# The race detector is ten times slower, so it runs where goroutines share state.
+RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
+	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
+# On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
+# It finds races from the order of events, so it works on one.
+ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft
+# Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
+TEST_FLAGS := -vet=off -shuffle=on -timeout 60m
+# The compiler and the linker spend less time on garbage; the tests collect it as usual.
+TEST := env GOGC=400 $(GO) test -exec 'env -u GOGC' $(TEST_FLAGS)
+export GORACE ?= atexit_sleep_ms=0
+# A broker that is starved of CPU for seconds is presumed dead, so tests beside it yield to it.
+BEHIND := nice -n 19
+# $(call except,PACKAGES) lists all other packages.
+except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
+# The packages whose tests do more without -short. make test runs the others whole.
+TIERED = $(basename $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | awk '$$1 ~ /\.test$$/ && /testtier/ { print $$1 }'))
+# $(call tagged,PACKAGE) leaves out the tests that need no build tag, which make test-full runs.
+tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -sd'|' -))$$" $(1)
+
+##@ More tests
+.PHONY: test-short test-all test-others test-full test-packages test-weida test-race test-cluster test-32bit \
+	test-wine test-vectors clients
+
+test-short: go-version ## run the quick tests, without the end-to-end tests
+	$(GO) test -short $(call except,$(WEIR_E2E) $(WEIDA_E2E))
+
+test-all: test ## run make test, test-full, test-race, test-cluster, test-wine and clients
+	@$(MAKE) --no-print-directory test-others
+
+test-others: build
+	@$(MAKE) --no-print-directory -j2 -k -o build test-full test-cluster test-wine
+	@$(MAKE) --no-print-directory -k -o build clients test-race
+
+test-full: test-packages test-weida ## run the slow tests, and those that need other programs but no server
+
+test-packages: go-version
+	$(BEHIND) $(TEST) -p 3 -parallel 4 $(filter $(TIERED),$(call except,$(WEIDA_E2E) ./wab $(SERVER_SINKS) $(RECEIVERS) $(SENDERS)))
+
+test-weida:
+	$(TEST) -p 1 $(WEIDA_E2E)
+
+test-race: ## run the quick tests of the concurrent packages under the race detector
+	$(TEST) -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
+	$(TEST) -race -short -cpu 1 $(ONE_THREAD)
+
+test-cluster: ## test the cluster code under the race detector
+	$(TEST) -race -tags cluster ./weida/cluster/... ./cmd/weida/internal/...
+
+# With these flags, vet shares its compiled packages with the release. The FUSE library has no 32-bit build, which
+# leaves out disktest.
+test-32bit: export CGO_ENABLED = 0
+test-32bit: ## vet both programs for 32-bit ARM, and test the WAL and the parsers as 32-bit programs (Linux on amd64)
+	GOGC=400 GOARCH=arm GOARM=6 $(GO) vet -trimpath $$($(GO) list -deps ./cmd/weir ./cmd/weida | grep "^$$($(GO) list -m)/")
+	GOARCH=386 $(TEST) -short $(filter-out %/disktest,$(shell $(GO) list ./wab/...)) \
+		./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/format/uplink
+	GOARCH=386 $(TEST) ./wab -run '^TestOffsetsBeyond4GiB$$'
+
+test-wine: ## test weida's build for Windows under Wine
+	@weida/wine/check.sh
+
+test-vectors:
+	@if command -v python3 >/dev/null; then python3 conformance/generate.py --check; \
+		elif [ "$$CI" = true ]; then echo "missing: python3" >&2; exit 1; \
+		else echo "skipped: checking the conformance vectors against their generator needs python3"; fi
+
+clients: build ## build and test the clients whose toolchains are installed
+	clients/check.sh
+
+##@ Tests with real servers (Debian, as root)
+.PHONY: test-system test-brokers test-servers test-smoke test-releases test-differential sinks-servers \
+	receivers-servers sources-programs faults-tools
+
+test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
+	@CI=true $(MAKE) --no-print-directory -k test-brokers test-servers
+	CI=true FAULTS=$${FAULTS:-10} $(TEST) -count=1 -parallel 4 -tags faults,servers -p 1 $(call tagged,$(WEIR_E2E))
+
+test-brokers:
+	$(TEST) -count=1 -race -parallel 8 -tags cluster,faults,servers -p 1 $(call tagged,$(WEIDA_E2E))
+
+test-servers:
+	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
+
+# The other targets select no test by its name, so make prerelease still runs one that is renamed.
+test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the guides and the API
+	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers -p 1 $(addprefix ./cmd/weir/e2e/,destinations durability manual) \
+		-run '^Test(LedgerOf|PowerCut|KilledAtRandomMoments|DocumentsWork)'
+	CI=true $(TEST) -parallel 4 -tags cluster,servers -p 1 $(addprefix ./cmd/weida/e2e/,cluster connectors) \
+		-run '^Test(Cluster|ConnectorsWithServers)$$/trials'
+	$(TEST) ./internal/test/compattest
+	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
+
+test-releases: build test-differential ## run test-differential, and each release's examples against this build (as root)
+	internal/test/released/examples.py $(RELEASES)
+
+test-differential: sinks-servers receivers-servers ## compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
+	CI=true $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir/e2e/destinations -run '^TestReleasesDeliverTheSame$$' \
+		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)'
+
+sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
+	.ci/install sinks
+
+receivers-servers: ## install missing servers for the HTTP sink tests (Debian, as root; mvn)
+	.ci/install receivers
+
+sources-programs: receivers-servers ## install missing senders for the source tests (Debian, as root)
+	.ci/install senders
+
+faults-tools: # install mkfs for the file systems that the tests mount (Debian, as root)
+	.ci/install faults
