@@ -2,7 +2,6 @@
 
 export GO ?= go
 BIN := bin
-DATA ?= weir-data
 
 # Tests and benchmarks look for servers in bin/ first.
 export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
@@ -22,7 +21,7 @@ test: go-version ## test every Go package and the binaries, with nothing but Go 
 lint: lint-go ## lint the Go code, and the new files in other languages
 	.ci/lint/run
 
-release: go-version ## build static binaries (linux/amd64, linux/arm64, linux/arm, darwin/arm64), small ones for edges, notices, SBOMs and client packages into dist/
+release: go-version ## build the static binaries, notices, SBOMs and client packages into dist/
 	deploy/build.sh linux/amd64 linux/arm64 linux/arm darwin/arm64 edge-amd64 edge-arm64 edge-arm notices sbom
 	deploy/clients.sh
 
