@@ -21,7 +21,7 @@ import (
 //
 // To consume from a queue, prefer package weida/queue, which manages credit and settlement.
 type Subscriber struct {
-	links
+	subscriberLinks
 	queue   chan Incoming
 	refused chan error // capacity 1; why the last link was refused
 
@@ -38,10 +38,11 @@ type urlKey struct{}
 // Subscriber returns an unconnected Subscriber with no filters. The caller must close it.
 func (rt *Runtime) Subscriber(tlsConf ClientTLS) *Subscriber {
 	s := &Subscriber{
-		links: links{rt.dialler.NewPeers(tlsConf)}, queue: make(chan Incoming, rt.host.Options.EndpointQueue),
+		queue:   make(chan Incoming, rt.host.Options.EndpointQueue),
 		refused: make(chan error, 1), announcers: make(map[*announcer]struct{}),
 		credits: make(map[string]credits),
 	}
+	s.subscriberLinks = subscriberLinks{links{rt.dialler.NewPeers(tlsConf)}, s}
 	s.set.Attach = s.attach
 	return s
 }
@@ -52,9 +53,16 @@ func (s *Subscriber) Connect(ctx context.Context, url string) error {
 	return s.set.Connect(context.WithValue(ctx, urlKey{}, url), url)
 }
 
+// subscriberLinks keeps Disconnect a method of Subscriber values, as it was released.
+type subscriberLinks struct {
+	links
+	owner *Subscriber
+}
+
 // Disconnect is like Peer.Disconnect, and also discards the unused credit of url.
-func (s *Subscriber) Disconnect(url string) error {
-	err := s.links.Disconnect(url)
+func (l subscriberLinks) Disconnect(url string) error {
+	err := l.links.Disconnect(url)
+	s := l.owner
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.credits, url)
