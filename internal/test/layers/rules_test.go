@@ -67,7 +67,7 @@ var rules = []rule{
 	},
 	{
 		from: "weida", exceptFrom: "weida/broker weida/cluster weida/internal/backlog",
-		not:    "weida/broker weida/cluster internal/connectors",
+		not: "weida/broker weida/cluster internal/connectors", except: "internal/connectors/foreign",
 		reason: "a program that uses the library does not link the broker",
 	},
 	{
