@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -71,9 +72,12 @@ func newScript(t *testing.T) *script {
 }
 
 // start opens the account from what is durable.
-func (s *script) start() {
+func (s *script) start() { s.startWith(new(Damage)) }
+
+// startWith is like start, after the log's recovery has reported to damage.
+func (s *script) startWith(damage *Damage) {
 	s.cursor.now = s.cursor.stored
-	s.options.Damage = new(Damage)
+	s.options.Damage = damage
 	s.options.Cursors = []Cursor{s.cursor}
 	s.options.Former = map[int]cursorfile.State{0: s.cursor.stored}
 	s.Account = Open(s.options)
@@ -139,6 +143,15 @@ func (s *script) play(steps string) {
 func (s *script) playOn(verb string, r record.Record) {
 	one := []record.Coordinate{r.Coordinate}
 	switch verb {
+	case "start-and-find-damaged":
+		var damage Damage
+		damage.Skipping(0, segfile.Damage{Segment: r.Segment, FirstIndex: r.Index, Lost: 1, Durable: true})
+		s.startWith(&damage)
+	case "start-with-report-of": // its segment has left the log
+		var damage Damage
+		lost := segfile.Damage{Segment: "shard_00/seg_00000009", FirstIndex: r.Index, Lost: 1, Durable: true}
+		damage.Recall([]quarantine.Report{{Damage: lost}})
+		s.startWith(&damage)
 	case "accept":
 		s.finish(tally.Accepted, r)
 	case "expire":
@@ -239,6 +252,8 @@ func TestBalance(t *testing.T) {
 		{"expire 1, discard 2, skip 3", "5 = 2 waiting + 1 expired + 1 over_limit + 1 discarded!"},
 		{"expire 1, acknowledge, crash", "5 = 4 waiting + 1 expired"},
 		{"accept 1, save, accept 2, crash", oneDelivered},
+		{"start-and-find-damaged 2", "5 = 4 waiting + 1 damaged!"},
+		{"start-with-report-of 1", "6 = 5 waiting + 1 damaged!"},
 
 		// Records that leave the queue.
 		{"park 1, redeliver 1", oneDelivered},
