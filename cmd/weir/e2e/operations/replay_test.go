@@ -93,7 +93,8 @@ func TestReplayLeavesOutWhatWasNotDelivered(t *testing.T) {
 	s.push("socket", "good", 2, 10)
 	s.run("drain discard --yes")
 	s.push("socket", "good", 3, 10)
-	s.run("replay --since 1h", "replayed 5 records", "3 records that the daemon has yet", "1 dead letter", "2 discarded")
+	s.run("replay --since 1h", "replayed 5 records", "3 records that the daemon has yet",
+		"1 record in the dead-letter queue", "2 discarded")
 	s.wantAccepted("default", 10)
 	s.run("deadletter drop --yes " + badID)
 	s.run("replay --since 1h --dry-run", "would replay 5 records", "3 discarded, dropped")
@@ -161,6 +162,27 @@ func TestRetainedRecordsKeepTheirKey(t *testing.T) {
 	s.reload("wab.retention")
 	s.Await("the deletion", func() bool { return len(s.retainedFiles()) == 0 })
 	s.expect(false, "replay --since 1h", "wab.retention is off", "is gone")
+}
+
+func TestAForgottenConfigurationKeepsTheRetainedRecords(t *testing.T) {
+	t.Parallel()
+	s := newRetainingSite(t, map[string][]string{onlySink: nil})
+	s.start()
+	s.push("socket", "good", 3, 0)
+	s.run("drain wait")
+	s.stop()
+	forgetful := weirtest.Start(t, s.path("data"))
+	forgetful.Stop()
+	if !strings.Contains(forgetful.Log.String(), "WEIR_WAB_RETENTION=0s") {
+		t.Errorf("no warning:\n%s", forgetful.Log)
+	}
+	s.run("replay --since 1h", "replayed 3 records")
+
+	weirtest.StartCommand(t, s.path("data"), "env", "WEIR_WAB_RETENTION=0s", weirtest.Binary(t), "run",
+		"--data-dir", s.path("data"), "--admin", "").Stop()
+	if left := s.retainedFiles(); len(left) > 0 {
+		t.Errorf("the advice has left %q", left)
+	}
 }
 
 func TestReplayExplainsMistakes(t *testing.T) {

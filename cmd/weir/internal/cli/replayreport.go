@@ -76,7 +76,7 @@ func printUndelivered(w io.Writer, u replay.Undelivered) {
 		parts = append(parts, units.Count(u.Waiting, "record")+" that the daemon has yet to deliver")
 	}
 	if u.DeadLetters > 0 {
-		parts = append(parts, units.Count(u.DeadLetters, "dead letter"))
+		parts = append(parts, units.Count(u.DeadLetters, "record")+" in the dead-letter queue")
 	}
 	if u.GivenUp > 0 {
 		parts = append(parts, units.Count(u.GivenUp, "discarded, dropped or expired record"))

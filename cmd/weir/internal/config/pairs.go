@@ -48,8 +48,9 @@ func (c *Config) checkPair(l *setting.Loader, in *Source, to *Sink) {
 	}[to.preset()]
 	switch {
 	case in.Type == intake.HTTP && in.Server().Format == httpsource.FormatRequest && !to.keepsRequests():
-		l.Add("source.http.format", `is request, which only an HTTP sink can replay: set sink.type to "http" and `+
-			`sink.http.format to "request", or this key to "record" or "lines"`)
+		l.Add("source.http.format", `is request, but sink %s cannot forward whole requests: set sink.type to "http" and `+
+			`sink.http.format to "request", or this key to "record" or "lines". With several sinks, you can also give `+
+			`that sink a source list without %q`, to.Name, in.Name)
 	case in.Type == intake.OTLP && ownFormat != "":
 		l.Add(replayKey, "sink %s cannot deliver OTLP, because its preset %s: give it a source list without %q",
 			to.Name, ownFormat, in.Name)

@@ -58,7 +58,7 @@ func (d *Daemon) admit(bytes int64) bool {
 // applyLimits gives the log and the dead-letter queues the size limits of a reloaded configuration.
 func (d *Daemon) applyLimits(cfg *config.Config) {
 	_ = d.wab.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(cfg)) // a configured size is never negative
-	d.wab.SetRetention(cfg.WAB.Retention)
+	d.wab.SetRetention(d.retention(cfg))
 	for _, v := range d.deliveries {
 		v.dead.SetMaxBytes(cfg.Drain.DeadLetterBytes)
 	}

@@ -55,6 +55,8 @@ type Options struct {
 
 // Daemon is a weir instance. New acquires its resources, and Run serves and then releases them.
 type Daemon struct {
+	assumedRetention time.Duration // see keepRetainedRecords
+
 	log          *slog.Logger
 	unlimited    *slog.Logger // not rate-limited, for lines that repeat on purpose
 	level        *slog.LevelVar
@@ -197,6 +199,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	if d.codec, err = cfg.WAB.CodecWith(keys); err != nil {
 		return err
 	}
+	d.keepRetainedRecords(&cfg)
 	former := storedCursors(cfg.WAB.Dir)
 	if d.wab, err = wab.Open(cfg.WAB.Dir, d.wabOptions(cfg)); err != nil {
 		return service.Foreign("wab.dir", service.InUse(err, "weir", cfg.WAB.Dir))

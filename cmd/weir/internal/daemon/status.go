@@ -37,9 +37,9 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.ConfigFile, _ = filepath.Abs(cfg.File) // empty if the working directory is gone
 	}
 	d.sources.Describe(&st)
-	if cfg.WAB.Retention > 0 {
+	if period := d.retention(&cfg); period > 0 {
 		bytes, since := d.wab.Retained()
-		st.Retention = &admin.Retention{Seconds: cfg.WAB.Retention.Seconds(), Bytes: bytes, Since: timeOrNil(since)}
+		st.Retention = &admin.Retention{Seconds: period.Seconds(), Bytes: bytes, Since: timeOrNil(since)}
 	}
 	// Both stay 0 if the file system does not report them.
 	st.FreeBytes, st.DiskBytes, _ = d.data.Space()

@@ -27,7 +27,7 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 		MaxBytes: c.MaxBytes, MinFreeBytes: minFreeBytes(&cfg), Codec: d.codec,
 		WideSources: cfg.NeedsWideSources(&routes),
 		Sources:     cfg.StoresSources(), Attest: c.Attest, ReadTimeout: c.ReadTimeout, Admit: d.admit,
-		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime, Retention: c.Retention,
+		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime, Retention: d.retention(&cfg),
 		LazyCursorSync: cfg.IsEdge(),
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {

@@ -23,7 +23,7 @@ func (g gap) String() string {
 		until = time.Unix(0, g.last).Add(time.Second).Format(time.RFC3339) // rounded up, so that it works as --since
 	}
 	if g.expired {
-		return fmt.Sprintf("a part of the range is gone: records stored before %s are no longer retained", until)
+		return fmt.Sprintf("a part of the range is gone: some records stored before %s are no longer retained", until)
 	}
 	return fmt.Sprintf("a part of the range is gone: segment %d, with records stored before %s, was deleted or "+
 		"quarantined", g.positions.To.Segment-1, until)
