@@ -90,7 +90,8 @@ func (o *Options) declareServer(s *setting.Section) {
 	s.Texts("headers", &o.Headers, nil, "The headers to store with a whole request, in addition to Content-Type and "+
 		"Content-Encoding. Empty: all except Authorization. Cookies are never stored.")
 	s.Texts("tenant_headers", &o.TenantHeaders, nil, "Headers that distinguish two requests with the same "+
-		"Idempotency-Key, even if they would otherwise be ignored.")
+		"Idempotency-Key, even if ignore_headers or the built-in list of tracing, proxy and retry headers "+
+		"names them.")
 	s.Texts("ignore_headers", &o.IgnoreHeaders, nil, "Headers that may differ between retries of a request with an "+
 		"Idempotency-Key, in addition to known tracing, proxy and retry headers. One * in a name matches any text.")
 	s.Bool("forward_authorization", &o.ForwardAuthorization, "Store the Authorization header and forward it to the "+
@@ -105,7 +106,8 @@ func (o *Options) declareServer(s *setting.Section) {
 		"Certificate authorities for mutual TLS (mTLS), PEM. Each sender must present a certificate signed by one of "+
 			"them.")
 	s.Texts("hosts", &o.Hosts, nil, "Host names that senders may use besides localhost and IP addresses, or \"*\" for "+
-		"any. Empty: none, or any if listen is not a loopback address and senders are authenticated.")
+		"any. An empty list allows no other names, except on a non-loopback address with authentication, "+
+		"where it allows all.")
 	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a "+
 		"token or client certificates. Anyone who can reach the address can then fill the WAL and write to the "+
 		"sinks.")
