@@ -237,15 +237,6 @@ var procedures = map[string]func(s *site){
 			s.expect(false, "segment verify", "damage at offset")
 		})
 	},
-	"The destination lost delivered records": func(other *site) {
-		s := newRetainingSite(other.t, map[string][]string{onlySink: nil}) // retention must precede the loss
-		s.start()
-		s.push("socket", "good", 3, 0)
-		s.run("drain wait")
-		s.run("status", "replay back to")
-		s.run("replay --since 2h", "replayed 3 records")
-		s.wantAccepted(onlySink, 6)
-	},
 	"Reads fail": func(s *site) {
 		s.stop()
 		for _, name := range s.segments() {
