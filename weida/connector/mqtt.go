@@ -133,6 +133,9 @@ func (r *mqttRemote) Send(ctx context.Context, m *Message) error {
 		return fmt.Errorf("%w of %d bytes: its maximum packet size is %d", foreign.ErrRefused, len(m.Body), r.maxBytes)
 	}
 	reply, err := r.client.Publish(ctx, out)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("the MQTT server has not confirmed a message; check that it is running: %w", err)
+	}
 	if reply == nil || reply.ReasonCode == 0 {
 		return err
 	}

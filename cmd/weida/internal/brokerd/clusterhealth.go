@@ -46,6 +46,11 @@ func (n *node) checkJoined(ctx context.Context, degraded bool) error {
 	if err := n.node.Joined(ctx); err != nil {
 		return fmt.Errorf("this node has not joined yet: %w", err)
 	}
+	for _, q := range n.queues(ctx).Queues { // the replicas are current a moment before an owner has loaded the queue
+		if hasLog := q.Replicas > 0; hasLog && q.Unknown {
+			return fmt.Errorf("no node serves queue %s yet: %s", q.Path, q.State)
+		}
+	}
 	return nil
 }
 

@@ -49,7 +49,7 @@ func requestByName(cmd *cobra.Command, method, path string) *cobra.Command {
 func specFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.Int("replicas", 0, "replication factor: 3 survives one node failure, 5 survives two (default 3)")
-	f.String("max-bytes", "", "maximum size of the queue, like 64MB (default 64MiB)")
+	f.String("max-bytes", "", "maximum size of the queue, like 64MB; 0 selects the default (default 64MiB)")
 	f.Int("max-unsettled", 0, "maximum unacknowledged messages per subscription (default 256, or 16384 for a hub)")
 	f.Int("max-attempts", 0, "failed deliveries after which a message moves to --dead-letter; 0: no limit")
 	f.String("dead-letter", "", "path of the dead-letter queue (DLQ), for messages that failed --max-attempts times")
