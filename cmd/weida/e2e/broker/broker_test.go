@@ -86,7 +86,8 @@ func TestSubSettlesWhatItPrints(t *testing.T) {
 			for i := range messages {
 				fmt.Fprintln(&in, i)
 			}
-			weidatest.Run(t, strings.NewReader(in.String()), "request", urls[1]).Want(t, 0, strings.Repeat("\n", messages), "")
+			weidatest.Run(t, strings.NewReader(in.String()), "request", urls[1]).
+				Want(t, 0, strings.Repeat("\n", messages), "")
 			printed := ""
 			for n := range 10 {
 				counted := weidatest.Run(t, nil, "sub", url, "--queue", "--count", fmt.Sprint(n+1))
@@ -267,7 +268,8 @@ func TestBrokerAcceptsOnlyTrustedClients(t *testing.T) {
 	data := t.TempDir()
 	p := weidatest.Start(t, nil, nil, "broker", "run", "--data-dir", data, "--listen", "127.0.0.1:0", "--queue", "/q",
 		"--allow", fingerprint, "--admin", "127.0.0.1:0")
-	weidatest.Run(t, nil, "queue", "list", "--wait", "1m", "--admin", filepath.Join(data, "admin.sock"), "--json").Want(t, 0,
+	weidatest.Run(t, nil, "queue", "list", "--wait", "1m", "--admin", filepath.Join(data, "admin.sock"),
+		"--json").Want(t, 0,
 		`{"queues":[{"path":"/q","messages":0,"unsettled":0,"dead":0,"bytes":0,"consumers":0,"admitted":0,"admitted_bytes":0,"repeats":0,"refused":0,"delivered":0,"settled":0,"requeued":0,"dead_lettered":0}]}`+"\n", "")
 	urls := strings.Fields(p.AwaitText(p.Out, func(s string) bool { return strings.Count(s, "\n") == 2 }))
 	url := urls[0]

@@ -71,7 +71,8 @@ func TestConsumerBehaviour(t *testing.T) {
 			r.send(3, "wait 0")
 			r.consume().Wait()
 			r.await(3, 1)
-			weidatest.Run(r.T, nil, "queue", "peek", "/dead", "--raw", "--admin", r.admin).Want(r.T, 0, bad[0]+" abandon 0", "")
+			weidatest.Run(r.T, nil, "queue", "peek", "/dead", "--raw", "--admin", r.admin).
+				Want(r.T, 0, bad[0]+" abandon 0", "")
 		},
 		"the broker is killed and restarted": func(r *consumerRig) {
 			r.start(5, "")

@@ -114,7 +114,8 @@ func TestGreedyPeers(t *testing.T) {
 			message = strings.Repeat("x", 1<<20)
 		}
 		// On a starved machine, a handshake can time out behind the others' packets.
-		weidatest.Run(t, strings.NewReader(message), "request", urls[0], "--framing", "raw", "--wait", "1m").Want(t, 0, "", "")
+		weidatest.Run(t, strings.NewReader(message), "request", urls[0], "--framing", "raw", "--wait", "1m").
+			Want(t, 0, "", "")
 		if t.Failed() {
 			return
 		}

@@ -65,7 +65,8 @@ func TestCluster(t *testing.T) {
 			t.Errorf("%s reports %+v, want one queue of 3 messages", n.Name, q)
 		}
 	}
-	weidatest.Run(t, nil, "queue", "peek", "/q", "--raw", "--admin", nodes[1].Admin()).Want(t, 0, "body 0body 1body 2", "")
+	weidatest.Run(t, nil, "queue", "peek", "/q", "--raw", "--admin", nodes[1].Admin()).
+		Want(t, 0, "body 0body 1body 2", "")
 
 	// By default, consumers must use the socket. Messages arrive in admission order.
 	consumeOne(t, nodes[0], nodes[2].Socket("/q"), "body 0", 2)
@@ -142,13 +143,15 @@ func TestCluster(t *testing.T) {
 			"3").Want(t, 1, "", "--max-bytes 3")
 	}
 	launchtest.Until(t, "the dead letter", func() bool {
-		return strings.Contains(weidatest.Run(t, nil, "queue", "peek", "/dead", "--raw", "--admin", others[1].Admin()).Out,
+		return strings.Contains(weidatest.Run(t, nil, "queue", "peek", "/dead", "--raw", "--admin",
+			others[1].Admin()).Out,
 			"too long")
 	})
 
 	cluster("queue", "set", "/dead", "--max-bytes", "1MiB").Want(t, 0, "", "")
 	launchtest.Until(t, "the large dead letter", func() bool {
-		return strings.Contains(weidatest.Run(t, nil, "queue", "peek", "/dead", "--raw", "--admin", others[1].Admin()).Out, "xxx")
+		return strings.Contains(weidatest.Run(t, nil, "queue", "peek", "/dead", "--raw", "--admin",
+			others[1].Admin()).Out, "xxx")
 	})
 
 	if r := cluster("queue", "list", weidatest.Patiently); r.Code != 0 {

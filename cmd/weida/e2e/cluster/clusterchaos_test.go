@@ -278,7 +278,8 @@ func clusterChaos(t *testing.T, machines int, duration time.Duration) {
 	}
 	weidatest.Configure(t, nodes)
 	weidatest.LaunchAll(t, nodes)
-	created := weidatest.Run(t, nil, "queue", "create", "/q", weidatest.Patiently, "--consume", "*", "--replicas", fmt.Sprint(machines),
+	created := weidatest.Run(t, nil, "queue", "create", "/q", weidatest.Patiently, "--consume", "*",
+		"--replicas", fmt.Sprint(machines),
 		"--admin", nodes[0].Admin())
 	if created.Code != 0 {
 		t.Fatal(created.Err)

@@ -107,7 +107,8 @@ func threeOnDisks(t *testing.T) ([]*weidatest.ClusterNode, map[*weidatest.Cluste
 // newQueueClients creates /q and starts its clients.
 func newQueueClients(t *testing.T, nodes []*weidatest.ClusterNode) *weidatest.Clients {
 	t.Helper()
-	if r := weidatest.Run(t, nil, "queue", "create", "/q", weidatest.Patiently, "--consume", "*", "--max-bytes", "4MB", "--admin",
+	if r := weidatest.Run(t, nil, "queue", "create", "/q", weidatest.Patiently, "--consume", "*",
+		"--max-bytes", "4MB", "--admin",
 		nodes[0].Admin()); r.Code != 0 {
 		t.Fatal(r.Err)
 	}

@@ -40,7 +40,8 @@ func TestClusterRestoresGoldenBackup(t *testing.T) {
 	admin := nodes[0].Admin()
 	weidatest.Run(t, nil, "cluster", "restore", filepath.Join(golden, "saved"), "--admin", admin).Want(t, 0, "", "")
 	weidatest.Owner(t, nodes, "/q")
-	peeked := json.NewDecoder(strings.NewReader(weidatest.Run(t, nil, "queue", "peek", "/q", "--json", "--admin", admin).Out))
+	peeked := json.NewDecoder(strings.NewReader(weidatest.Run(t, nil, "queue", "peek", "/q", "--json",
+		"--admin", admin).Out))
 	for _, w := range want.Messages {
 		var got brokerapi.Message
 		if err := peeked.Decode(&got); err != nil || !reflect.DeepEqual(got, w) {

@@ -22,7 +22,8 @@ func TestClusterCarriesRecordsToAHub(t *testing.T) {
 	nodes := weidatest.ThreeNodes(t)
 	weidatest.Configure(t, nodes)
 	weidatest.LaunchAll(t, nodes)
-	created := weidatest.Run(t, nil, "queue", "create", "/q", "--consume", "*", weidatest.Patiently, "--admin", nodes[0].Admin())
+	created := weidatest.Run(t, nil, "queue", "create", "/q", "--consume", "*", weidatest.Patiently,
+		"--admin", nodes[0].Admin())
 	urls, out := strings.Join(strings.Fields(created.Out), ","), filepath.Join(t.TempDir(), "out")
 	start := func(settings string) *launch.Node {
 		n, err := launch.NewWeir(launchtest.Build(t, "cmd/weir"), t.TempDir(), settings)

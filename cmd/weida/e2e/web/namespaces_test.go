@@ -58,8 +58,9 @@ func TestBadLinksInNamespaces(t *testing.T) {
 			apply(far, c.both)
 			dir := t.TempDir()
 			file := filepath.Join(dir, "broker.toml")
-			weidatest.Succeed(t, os.WriteFile(file, fmt.Appendf(nil, "[broker]\ndata_dir = %q\nlisten = [\"%s:7443\"]\n[admin]\n"+
-				"listen = \"\"\n%smax_attempts = 1\ndead_letter = \"/dead\"\n[[queue]]\npath = \"/dead\"\n",
+			weidatest.Succeed(t, os.WriteFile(file, fmt.Appendf(nil,
+				"[broker]\ndata_dir = %q\nlisten = [\"%s:7443\"]\n[admin]\n"+
+					"listen = \"\"\n%smax_attempts = 1\ndead_letter = \"/dead\"\n[[queue]]\npath = \"/dead\"\n",
 				dir, far.Address, openQueue), 0o600))
 			args := []string{"broker", "run", "--config", file}
 			if c.web {
@@ -70,7 +71,8 @@ func TestBadLinksInNamespaces(t *testing.T) {
 			if c.web {
 				url += ",web://" + b.AwaitLine(b.Out, "web://")
 			}
-			consumer := weidatest.StartCommand(t, nil, nil, exec.Command(near.Program(weidatest.Binary(t)), "sub", "--queue", url))
+			consumer := weidatest.StartCommand(t, nil, nil, exec.Command(near.Program(weidatest.Binary(t)), "sub",
+				"--queue", url))
 			w := launchtest.NewWeir(t, t.TempDir())
 			w.Program, w.Args = near.Program(w.Program), []string{"--sink", "weida", "--sink-url", url}
 			w.Start()

@@ -44,8 +44,9 @@ func startWebBroker(t *testing.T, settings string) *webBroker {
 		t: t, file: filepath.Join(dir, "broker.toml"), quic: testaddr.Reserve(t), web: testaddr.Reserve(t),
 		plain: testaddr.Reserve(t),
 	}
-	weidatest.Succeed(t, os.WriteFile(b.file, fmt.Appendf(nil, "[broker]\ndata_dir = %q\nlisten = [%q]\n[admin]\nlisten = \"\"\n"+
-		"[web]\nlisten = [%q]\nlisten_plain = [%q]\n%s", dir, b.quic, b.web, b.plain, settings), 0o600))
+	weidatest.Succeed(t, os.WriteFile(b.file, fmt.Appendf(nil,
+		"[broker]\ndata_dir = %q\nlisten = [%q]\n[admin]\nlisten = \"\"\n"+
+			"[web]\nlisten = [%q]\nlisten_plain = [%q]\n%s", dir, b.quic, b.web, b.plain, settings), 0o600))
 	b.start()
 	return b
 }

@@ -63,7 +63,8 @@ func TestLogrotateOfTheFileSink(t *testing.T) {
 			t.Parallel()
 			own := t.TempDir()
 			dir, path, config := filepath.Join(own, "data"), filepath.Join(own, "out"), filepath.Join(own, "conf")
-			weirtest.WriteFile(t, config, fmt.Sprintf("%s {\nrotate 20\n%s\n}\n", path, strings.ReplaceAll(mode, " ", "\n")))
+			weirtest.WriteFile(t, config, fmt.Sprintf("%s {\nrotate 20\n%s\n}\n", path, strings.ReplaceAll(mode,
+				" ", "\n")))
 			weir := launchtest.NewWeir(t, dir, "WEIR_SINK_FILE_PATH="+path, "WEIR_SINK_FILE_FORMAT=lines")
 			weir.Start()
 			var want []string

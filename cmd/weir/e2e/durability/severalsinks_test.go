@@ -312,7 +312,8 @@ func TestSinksGetTheirSources(t *testing.T) {
 	of := func(source, table string) string {
 		return strings.Replace(table, "[sink.http]", fmt.Sprintf("source = [%q]\n[sink.http]", source), 1)
 	}
-	weirtest.WriteFile(t, file, fmt.Sprintf("[source.http]\nlisten = %q\nformat = \"lines\"\n", listen)+weirtest.SinkDrain+
+	weirtest.WriteFile(t, file, fmt.Sprintf("[source.http]\nlisten = %q\nformat = \"lines\"\n",
+		listen)+weirtest.SinkDrain+
 		sinkTable("all", all.URL)+of("http", sinkTable("web", web.URL))+of("socket",
 		sinkTable("programs", programs.URL)))
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn,

@@ -121,7 +121,8 @@ func fleetThroughKills(t *testing.T, form string) {
 		near := gateway.ListenUDP()
 		go (&relay.Link{Delay: 20 * time.Millisecond, Loss: 0.01}).UDP(near, front)
 		url := strings.Replace(overUDP, address, near.LocalAddr().String(), 1)
-		edges = append(edges, f.clone(host.Program(weirtest.Binary(t)), launch.EdgeSettings(url)+"[source.otlp]\nlisten = ['127.0.0.1:4318']\n"))
+		edges = append(edges, f.clone(host.Program(weirtest.Binary(t)),
+			launch.EdgeSettings(url)+"[source.otlp]\nlisten = ['127.0.0.1:4318']\n"))
 		sdks = append(sdks, host.Program(python))
 	}
 

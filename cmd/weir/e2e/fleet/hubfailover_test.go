@@ -94,7 +94,8 @@ func (f *testFleet) edgeOfPair(route, urls string, addresses [2]string) *launch.
 	if strings.HasPrefix(route, "name") {
 		return f.weir(f.weirWithHubName(), launch.EdgeSettings(strings.Replace(url, "127.0.0.1", "hubs.test", 1)))
 	}
-	return f.weir(weirtest.Binary(f.t), launch.EdgeSettings(strings.Replace(url, addresses[0], f.balance(route, addresses), 1)))
+	return f.weir(weirtest.Binary(f.t), launch.EdgeSettings(strings.Replace(url, addresses[0],
+		f.balance(route, addresses), 1)))
 }
 
 func TestEdgesLeaveAnUnhealthyHub(t *testing.T) {

@@ -70,7 +70,8 @@ func TestAHubShowsRefusedEdgesAndExpiringCertificates(t *testing.T) {
 			const identity = "1/d/identity/identity.pem"
 			f := newTestFleet(t)
 			f.certify("ca.pem", "ca", 5)
-			hub := f.weir(weirtest.Binary(t), fmt.Sprintf("[source.weida]\n%s = ['127.0.0.1:0']\nca_file = %q\n", listen, f.at("ca.pem")))
+			hub := f.weir(weirtest.Binary(t), fmt.Sprintf("[source.weida]\n%s = ['127.0.0.1:0']\nca_file = %q\n",
+				listen, f.at("ca.pem")))
 			f.awaitCondition(hub, "certificate_expiring", `"ca" of source.weida.ca_file`)
 			f.certify("ca.pem", "ca", 500)
 			f.run(hub, "", "reload")

@@ -86,7 +86,8 @@ func TestActivatedSocketsOutliveTheDaemon(t *testing.T) {
 	config := activatedConfig(t, dir, address)
 	for _, end := range []string{"stop", "kill", "stop"} {
 		answered := sendEarly(t, socket, address)
-		cmd := exec.Command("sh", "-c", `LISTEN_PID=$$ LISTEN_FDS=2 exec "$@"`, "sh", weirtest.Binary(t), "run", "--config", config)
+		cmd := exec.Command("sh", "-c", `LISTEN_PID=$$ LISTEN_FDS=2 exec "$@"`, "sh", weirtest.Binary(t), "run",
+			"--config", config)
 		cmd.ExtraFiles = files
 		p := launchtest.Start(t, cmd)
 		p.AwaitText(p.Log, func(log string) bool { return strings.Contains(log, "msg=listening") })
@@ -107,7 +108,8 @@ func TestSystemdActivatesTheDaemon(t *testing.T) {
 	dir, address := t.TempDir(), testaddr.Reserve(t)
 	socket := filepath.Join(dir, "s")
 	config := activatedConfig(t, dir, address)
-	p := launchtest.Start(t, exec.Command(activate, "-l", address, "-l", socket, weirtest.Binary(t), "run", "--config", config))
+	p := launchtest.Start(t, exec.Command(activate, "-l", address, "-l", socket, weirtest.Binary(t), "run",
+		"--config", config))
 	p.Await("the sockets", func() bool {
 		conn, err := net.Dial("unix", socket)
 		return err == nil && conn.Close() == nil

@@ -100,7 +100,8 @@ func TestAlertsOfRealDaemons(t *testing.T) {
 	t.Setenv("WEIR_WAB_MAX_BYTES", "1MiB")
 	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "128KiB")
 	_, failing := weirtest.StartWithPage(t, failingDir, "--sink", "http", "--sink-url", refusing.URL)
-	fill := exec.CommandContext(t.Context(), weirtest.Binary(t), "push", "--socket", filepath.Join(failingDir, "weir.sock"))
+	fill := exec.CommandContext(t.Context(), weirtest.Binary(t), "push", "--socket", filepath.Join(failingDir,
+		"weir.sock"))
 	fill.Stdin = strings.NewReader(strings.Repeat(strings.Repeat("x", 1000)+"\n", 2000))
 	if err := fill.Run(); err == nil {
 		t.Fatal("everything fits into the log")

@@ -267,7 +267,8 @@ func TestStatusScreen(t *testing.T) {
 		st.Dead.Records != 1 {
 		t.Errorf("status --json: %v\n%s", err, out)
 	}
-	watch := launchtest.Start(t, exec.Command(weirtest.Binary(t), "status", "--watch", "--interval", "1ms", "--admin-socket",
+	watch := launchtest.Start(t, exec.Command(weirtest.Binary(t), "status", "--watch", "--interval", "1ms",
+		"--admin-socket",
 		filepath.Join(dir, "admin.sock")))
 	watch.AwaitText(watch.Out, func(s string) bool { return strings.Count(s, "Records are being accepted") >= 3 })
 	watch.Signal(os.Interrupt)
