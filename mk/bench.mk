@@ -26,6 +26,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
 	$(BIN)/weir-bench upgrade $(BIN)/weir --records 10000
+	$(BIN)/weir-bench replay --duration 100ms --passes 1 --records 10000
 	$(BIN)/weir-bench wear --duration 2s
 	$(BIN)/weir-bench recover --gib 0.05
 	$(BIN)/weir-bench hostile --duration 200ms --passes 1 --peers 50
