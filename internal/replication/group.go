@@ -102,7 +102,9 @@ func (s Survey) bestInformed(stream string) string {
 			continue
 		}
 		longer := replica.Last > s.Nodes[best].Replicas[stream].Last
-		if best == "" || followers[name] > followers[best] || followers[name] == followers[best] && longer {
+		moreFollowers := followers[name] > followers[best]
+		winsTie := followers[name] == followers[best] && longer
+		if best == "" || moreFollowers || winsTie {
 			best = name
 		}
 	}

@@ -54,7 +54,7 @@ func (c *Config) checkPair(l *setting.Loader, in *Source, to *Sink) {
 	case in.Type == intake.OTLP && ownFormat != "":
 		l.Add(replayKey, "sink %s cannot deliver OTLP, because its preset %s: give it a source list without %q",
 			to.Name, ownFormat, in.Name)
-	case in.Type == intake.OTLP && to.takesOnlyLogs() && (c.gets(to, in, "/v1/traces") || c.gets(to, in, "/v1/metrics")):
+	case in.Type == intake.OTLP && to.takesOnlyLogs() && c.getsSpansOrMetrics(to, in):
 		l.Add(replayKey, `sink %s would get spans or metrics, but the preset %s stores only logs: give the sink `+
 			`paths = ["/v1/logs"]`, to.Name, to.preset())
 	case in.Type == intake.File && in.file().Format == filesource.FormatJSON && ownFormat != "":
@@ -62,6 +62,10 @@ func (c *Config) checkPair(l *setting.Loader, in *Source, to *Sink) {
 		l.Warn(l.Origin(key), key, fmt.Sprintf("is json, so every line becomes a dead letter at sink %s, whose preset %s",
 			to.Name, ownFormat))
 	}
+}
+
+func (c *Config) getsSpansOrMetrics(to *Sink, in *Source) bool {
+	return c.gets(to, in, "/v1/traces") || c.gets(to, in, "/v1/metrics")
 }
 
 // gets reports whether a sink gets a source's requests with that path.

@@ -168,7 +168,8 @@ func (i *Intake) Describe(st *admin.Status) {
 	socket.observe(st.Producers.RefusedLimit, "there are more producers than socket.max_connections allows", true)
 	for _, e := range i.entrances {
 		s := e.status(time.Now())
-		if st.Sources = append(st.Sources, s); s.Type == HTTP && st.HTTPSource == nil {
+		st.Sources = append(st.Sources, s)
+		if s.Type == HTTP && st.HTTPSource == nil {
 			st.HTTPSource = &s.HTTPSource
 		}
 	}

@@ -157,7 +157,9 @@ func (p *Plan) await(ctx context.Context, d *drain.Drain, refused *deadletter.St
 			progress.LastError = now.lastError
 			failingFor := time.Since(failingSince)
 			// Only a new failure ends the wait, so a long Retry-After is obeyed.
-			if failedAgain && failingFor >= to.Timeout || now.refusing && failingFor >= to.RefusalTimeout {
+			failedTooLong := failedAgain && failingFor >= to.Timeout
+			refusedTooLong := now.refusing && failingFor >= to.RefusalTimeout
+			if failedTooLong || refusedTooLong {
 				return
 			}
 		}

@@ -150,7 +150,9 @@ func (p *Plan) addUnreadable(f *segmentFile, err error) {
 
 func (p *Plan) addGap(s *shard, g gap) {
 	fromTheOldest := p.opts.Since.IsZero() && p.opts.Resume == nil
-	if g.expired && fromTheOldest || !s.wants(g.positions) || !p.window.overlaps(g.first, g.last) {
+	expected := g.expired && fromTheOldest
+	inRange := s.wants(g.positions) && p.window.overlaps(g.first, g.last)
+	if expected || !inRange {
 		return
 	}
 	p.Missing = append(p.Missing, fmt.Sprintf("shard %d: %v", s.number, g))
