@@ -271,15 +271,14 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, in *input, tier 
 		size = -1 // of the rest
 	}
 	bar := progress(s.err, size)
+	send := sendWithin(ctx, p, o.timeout)
 	for in.next() {
 		payload := in.record()
 		t.mu.Lock()
 		t.read++
 		n := t.read
 		t.mu.Unlock()
-		sendCtx, cancel := context.WithTimeout(ctx, o.timeout)
-		err := p.SendAt(sendCtx, payload, named.position(), func(out weir.Outcome) { t.add(n, out.Err) })
-		cancel()
+		err := send(payload, named.position(), func(out weir.Outcome) { t.add(n, out.Err) })
 		if err != nil {
 			t.add(n, err)
 			break
@@ -296,6 +295,22 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, in *input, tier 
 	}
 	_ = bar.Finish() // cosmetic
 	return err
+}
+
+// sendWithin returns p.SendAt with a timeout for each record. It first tries without waiting, because most records
+// join an open batch, which costs less than setting a timer.
+func sendWithin(ctx context.Context, p *weir.Producer, timeout time.Duration,
+) func(payload []byte, position string, report func(weir.Outcome)) error {
+	noWait, cancel := context.WithCancel(ctx)
+	cancel()
+	return func(payload []byte, position string, report func(weir.Outcome)) error {
+		if err := p.SendAt(noWait, payload, position, report); !errors.Is(err, context.Canceled) {
+			return err
+		}
+		limited, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return p.SendAt(limited, payload, position, report)
+	}
 }
 
 // outputWithProgress returns stdout. If stdout is redirected and stderr is a terminal, it shows the
