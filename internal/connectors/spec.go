@@ -1,7 +1,7 @@
 // Package connectors runs the connectors of a broker or a cluster node: docs/connectors.md. A connector
 // is a client of its queue. It acknowledges a message to one side only after the other has.
 //
-// The protocols with a server are in weida/connector and amqp1. Those without are in zeromq and nng,
+// The protocols with a server are in weida/connector and amqp1.go. Those without are in zeromq and nng.go,
 // on top of socket.
 package connectors
 
@@ -17,7 +17,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/connectors/amqp1"
 	"github.com/weir-agent/weir/internal/connectors/socket"
 	"github.com/weir-agent/weir/internal/connectors/zeromq"
 	"github.com/weir-agent/weir/weida/connector"
@@ -120,9 +119,9 @@ func (s *Spec) plan() (*plan, error) {
 	case s.Listen:
 		return nil, fmt.Errorf("only zmq and nng can listen: for %s, the connector is the client of a server", protocol)
 	case protocol == "amqp1":
-		a, err := amqp1.Parse(cmp.Or(s.From, s.To), &s.Login)
+		a, err := parseAMQP1(cmp.Or(s.From, s.To), &s.Login)
 		return &plan{open: func(ctx context.Context, client string) (connector.Remote, error) {
-			return amqp1.Open(ctx, a, amqp1.Options{
+			return openAMQP1(ctx, a, amqp1Options{
 				Name: "weida-" + client, Sends: s.To != "", Credit: cmp.Or(s.MaxInFlight, serverInFlight),
 				MaxBytes: s.MaxMessageBytes,
 			})

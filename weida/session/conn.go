@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/weida/internal/budget"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/order"
 	"github.com/weir-agent/weir/weida/report"
@@ -33,7 +32,7 @@ type Conn struct {
 	Link  transport.Link
 	since time.Time
 	// account is the link's part of Options.LinkMemory, or nil.
-	account *budget.Account
+	account *account
 	// ns routes streams opened by the peer.
 	ns *Namespace
 	// Parking holds discarded receipts until they complete or a drain collects them.

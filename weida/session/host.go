@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/weida/internal/budget"
 	"github.com/weir-agent/weir/weida/message"
 )
 
@@ -18,9 +17,9 @@ type Host struct {
 	Options    Options
 	Draining   atomic.Bool
 	Tasks      sync.WaitGroup
-	Duplicates atomic.Uint64  // transfers discarded as duplicates
-	budget     *budget.Budget // nil without Options.LinkMemory
-	crowded    atomic.Bool    // there are more than crowd links
+	Duplicates atomic.Uint64 // transfers discarded as duplicates
+	budget     *budget       // nil without Options.LinkMemory
+	crowded    atomic.Bool   // there are more than crowd links
 
 	// Flushing counts the outboxes that are being sent. A drain waits for them, and lets them redial.
 	Flushing event.Pending
@@ -37,7 +36,7 @@ type Host struct {
 // NewHost returns a host, or an error if opts is invalid.
 func NewHost(opts Options) (*Host, error) {
 	filled, err := opts.withDefaults()
-	return &Host{Options: filled, budget: budget.New(filled.LinkMemory), conns: make(map[*Conn]struct{})}, err
+	return &Host{Options: filled, budget: newBudget(filled.LinkMemory), conns: make(map[*Conn]struct{})}, err
 }
 
 // addConn registers a link. On success, the caller must call h.Tasks.Done.

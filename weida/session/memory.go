@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/weida/internal/budget"
 	"github.com/weir-agent/weir/weida/transport"
 )
 
@@ -64,7 +63,7 @@ func (c *Conn) awaitRoom(in *intake) {
 // metered is an accepted stream that is paid for until it ends.
 type metered struct {
 	transport.ReceiveStream
-	account *budget.Account
+	account *account
 	intake  *intake
 
 	mu    sync.Mutex
@@ -130,4 +129,4 @@ func (t *IncomingTransfer) Hold(n int) bool { return t.conn.account.Hold(n) }
 func (t *IncomingTransfer) Release(n int) { t.conn.account.Release(n) }
 
 // MaxHold returns the most that Hold can ever grant, or 0 if there is no limit.
-func (t *IncomingTransfer) MaxHold() int { return budget.MaxBodies(t.conn.Host.Options.LinkMemory) }
+func (t *IncomingTransfer) MaxHold() int { return maxBodies(t.conn.Host.Options.LinkMemory) }

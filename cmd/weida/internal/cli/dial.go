@@ -8,21 +8,20 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/cmd/weida/internal/peerflags"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
 )
 
 // dialFlags holds the flags shared by commands that dial.
 type dialFlags struct {
-	peerflags.Client
+	clientFlags
 	wait    time.Duration
 	timeout time.Duration
 	quiet   bool
 }
 
 func (d *dialFlags) register(cmd *cobra.Command, timeout string) {
-	d.Client.Register(cmd.Flags())
+	d.clientFlags.Register(cmd.Flags())
 	cmd.Flags().DurationVar(&d.wait, "wait", 0, "how long to retry the initial connection")
 	cmd.Flags().DurationVar(&d.timeout, "timeout", 30*time.Second, timeout)
 	cmd.Flags().BoolVarP(&d.quiet, "quiet", "q", false,
@@ -39,7 +38,7 @@ type endpoint interface {
 func (d *dialFlags) runtime(o weida.Options, addresses ...string) (*weida.Runtime, weida.ClientTLS, error) {
 	var tls weida.ClientTLS
 	for _, address := range addresses {
-		a, err := peerflags.ParseAddress(address)
+		a, err := parseAddress(address)
 		if err == nil && (a.Carrier == weida.OverQUIC || a.Carrier == weida.OverWeb) {
 			tls, err = d.TLS(a)
 		}

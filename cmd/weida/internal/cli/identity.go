@@ -6,12 +6,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/cmd/weida/internal/peerflags"
 	"github.com/weir-agent/weir/weida"
 )
 
 func newIdentity() *cobra.Command {
-	var flags peerflags.Identity
+	var flags identityFlags
 	cmd := &cobra.Command{
 		Use:   "identity",
 		Short: "Print the fingerprint of the local key, creating it on first use",

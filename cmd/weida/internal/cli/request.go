@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -66,7 +65,7 @@ func (o *requestCmd) run(cmd *cobra.Command, address string, hasData bool) error
 	switch {
 	case hasData:
 		err = o.roundTrip(ctx, r, out, []byte(o.data))
-	case o.framing == framing.Raw && !o.asJSON:
+	case o.framing == rawFraming && !o.asJSON:
 		err = o.stream(ctx, cmd, r, out)
 	default:
 		in := startInput(cmd.InOrStdin(), &o.frames)

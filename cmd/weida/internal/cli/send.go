@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -132,7 +131,7 @@ func (o *sendCmd) run(cmd *cobra.Command, address string) error {
 	gone := o.watchLink(cmd, l.endpoint(), 1)
 	t := tally{reportTimeout: o.linger}
 	switch {
-	case o.framing == framing.Raw:
+	case o.framing == rawFraming:
 		err = o.stream(ctx, cmd.InOrStdin(), l, &t)
 	case o.confirm:
 		err = o.each(ctx, cmd, &t, func(m weida.Meta, body []byte) error {

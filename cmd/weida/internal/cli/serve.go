@@ -11,13 +11,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/peerflags"
 	"github.com/weir-agent/weir/weida"
 )
 
 // serveCmd holds the flags of `weida serve`.
 type serveCmd struct {
-	peerflags.Server
+	serverFlags
 	frames
 	topics
 	echo, sink, pub bool
@@ -48,7 +47,7 @@ func newServe() *cobra.Command {
 			"  weida serve --sink --framing raw --count 1 weida://:7443/file > backup.tar",
 		Args: cobra.ExactArgs(1),
 	}
-	o.Server.Register(cmd.Flags())
+	o.serverFlags.Register(cmd.Flags())
 	o.frames.register(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&o.echo, "echo", false, "reply to each request with its body")
@@ -111,7 +110,7 @@ const maxHeld = 1024
 func (o *serveCmd) run(cmd *cobra.Command, address string) error {
 	ctx, stop := command.UntilSignal(cmd.Context())
 	defer stop()
-	addr, err := peerflags.ParseListenAddr(address)
+	addr, err := parseListenAddr(address)
 	if err != nil {
 		return err
 	}
@@ -134,7 +133,7 @@ func (o *serveCmd) run(cmd *cobra.Command, address string) error {
 }
 
 // serve runs the chosen mode. It claims the path before binding, so that no peer finds it missing.
-func (o *serveCmd) serve(ctx context.Context, cmd *cobra.Command, rt *weida.Runtime, addr peerflags.ListenAddr) error {
+func (o *serveCmd) serve(ctx context.Context, cmd *cobra.Command, rt *weida.Runtime, addr listenAddr) error {
 	l := rt.Listener()
 	var work func() error
 	switch {
@@ -179,7 +178,7 @@ func (o *serveCmd) serve(ctx context.Context, cmd *cobra.Command, rt *weida.Runt
 
 // awaitDisconnect waits up to --linger for peers to disconnect, because closing a link discards any
 // replies, reports and messages that the peer has not read.
-func (o *serveCmd) awaitDisconnect(b *peerflags.Bound) {
+func (o *serveCmd) awaitDisconnect(b *bound) {
 	limit := time.NewTimer(o.linger)
 	defer limit.Stop()
 	ticker := time.NewTicker(pollInterval)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -117,7 +116,7 @@ func initDeadline(until *time.Time) {
 func (s *sink) writeMessage(ctx context.Context, in *weida.IncomingTransfer) error {
 	s.missed += in.Meta().Gap.Missed()
 	defer s.watch(ctx, in)()
-	if s.frames.framing == framing.Raw && !s.out.asJSON {
+	if s.frames.framing == rawFraming && !s.out.asJSON {
 		return s.stream(in)
 	}
 	body, err := in.Collect(s.frames.maxBytes)
@@ -149,7 +148,7 @@ func (s *sink) watch(ctx context.Context, in *weida.IncomingTransfer) (unwatch f
 	end := func() { _ = in.Close() } // always nil; a no-op after EOF
 	limit := time.NewTimer(0)
 	limit.Stop()
-	if s.timeout > 0 && s.frames.framing != framing.Raw {
+	if s.timeout > 0 && s.frames.framing != rawFraming {
 		limit = time.AfterFunc(s.timeout, end)
 	}
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(shutdownGrace, end) })

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weida/internal/framing"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -22,18 +21,18 @@ type frames struct {
 	name     string
 	maxBytes int
 
-	framing framing.Framing
+	framing framing
 }
 
 func (f *frames) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.name, "framing", framing.Line.String(), "what delimits messages: line, nul, length "+
+	cmd.Flags().StringVar(&f.name, "framing", lineFraming.String(), "what delimits messages: line, nul, length "+
 		"(4 big-endian bytes before each, for binary data) or raw (nothing: the input is one message of any length)")
 	cmd.Flags().IntVar(&f.maxBytes, "max-bytes", defaultMaxBytes, "maximum message size in bytes, unless streamed")
 }
 
 func (f *frames) check() error {
 	var err error
-	if f.framing, err = framing.Parse(f.name); err != nil {
+	if f.framing, err = parseFraming(f.name); err != nil {
 		return command.Usage(fmt.Errorf("--framing: %w", err))
 	}
 	if f.maxBytes < 1 {
@@ -54,7 +53,7 @@ type input struct {
 // process exits.
 func startInput(in io.Reader, f *frames) *input {
 	i := &input{messages: make(chan []byte), failed: make(chan error, 1), stop: make(chan struct{})}
-	r := framing.NewReader(in, f.framing, f.maxBytes)
+	r := newFrameReader(in, f.framing, f.maxBytes)
 	go func() {
 		defer close(i.messages)
 		for {
@@ -110,7 +109,7 @@ func (i *input) finish() error {
 
 // output writes messages as they come in.
 type output struct {
-	w      *framing.Writer
+	w      *frameWriter
 	plain  io.Writer
 	asJSON bool
 	topics bool
@@ -118,7 +117,7 @@ type output struct {
 
 func newOutput(cmd *cobra.Command, f *frames, asJSON, topics bool) *output {
 	return &output{
-		w: framing.NewWriter(cmd.OutOrStdout(), f.framing), plain: cmd.OutOrStdout(), asJSON: asJSON,
+		w: newFrameWriter(cmd.OutOrStdout(), f.framing), plain: cmd.OutOrStdout(), asJSON: asJSON,
 		topics: topics,
 	}
 }
@@ -182,7 +181,7 @@ func (t *topics) check(f *frames) error {
 	switch {
 	case t.prefixed && t.topic != "":
 		return command.Usage(errors.New("--topic and --topics are mutually exclusive"))
-	case t.prefixed && f.name == framing.Raw.String():
+	case t.prefixed && f.name == rawFraming.String():
 		return command.Usage(errors.New("--topics cannot be used with --framing raw"))
 	}
 	return nil

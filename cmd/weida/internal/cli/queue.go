@@ -1,5 +1,6 @@
-// Package queuecmd implements `weida queue`, which inspects and repairs a broker's queues.
-package queuecmd
+//go:build linux || darwin
+
+package cli
 
 import (
 	"cmp"
@@ -34,17 +35,17 @@ func (l *adminFlags) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&l.json, "json", false, "print JSON, payloads in base64")
 }
 
-// Command returns `weida queue`.
-func Command() *cobra.Command {
+// newQueue returns `weida queue`.
+func newQueue() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "queue",
 		Short: "Inspect and repair the queues of a broker on this machine",
 	}
-	cmd.AddCommand(newList(), newPeek(), newTail(), newRequeue(), newPurge())
+	cmd.AddCommand(newQueueList(), newPeek(), newTail(), newRequeue(), newPurge())
 	return cmd
 }
 
-func newList() *cobra.Command {
+func newQueueList() *cobra.Command {
 	var l adminFlags
 	var wait time.Duration
 	cmd := &cobra.Command{

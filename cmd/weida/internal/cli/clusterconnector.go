@@ -1,6 +1,6 @@
-//go:build cluster
+//go:build cluster && (linux || darwin)
 
-package clustercmd
+package cli
 
 import (
 	"context"
@@ -18,8 +18,8 @@ import (
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
-// AddConnectorCommands adds create and delete to `weida connector`.
-func AddConnectorCommands(connector *cobra.Command) {
+// addConnectorCommands adds create and delete to `weida connector`.
+func addConnectorCommands(connector *cobra.Command) {
 	connector.AddCommand(newConnectorCreate(), newConnectorDelete())
 }
 

@@ -1,6 +1,6 @@
-//go:build cluster
+//go:build cluster && (linux || darwin)
 
-package clustercmd
+package cli
 
 import (
 	"cmp"
@@ -24,8 +24,8 @@ import (
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
-// Commands returns `weida node`, `weida cluster` and `weida connector`.
-func Commands() []*cobra.Command {
+// nodeCommands returns `weida node` and `weida cluster`.
+func nodeCommands() []*cobra.Command {
 	node := &cobra.Command{Use: "node", Short: "List, drain and remove cluster nodes"}
 	node.AddCommand(newNodes(), newDrain(), newRemove())
 	all := &cobra.Command{Use: "cluster", Short: "Back up and restore a cluster's queues"}

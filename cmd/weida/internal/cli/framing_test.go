@@ -1,4 +1,4 @@
-package framing
+package cli
 
 import (
 	"bytes"
@@ -13,9 +13,9 @@ import (
 )
 
 // all reads every message of an input.
-func all(t *testing.T, in string, f Framing, maxBytes int) ([]string, error) {
+func all(t *testing.T, in string, f framing, maxBytes int) ([]string, error) {
 	t.Helper()
-	r := NewReader(strings.NewReader(in), f, maxBytes)
+	r := newFrameReader(strings.NewReader(in), f, maxBytes)
 	var got []string
 	for {
 		m, err := r.Next()
@@ -31,27 +31,27 @@ func TestReader(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		in      string
-		framing Framing
+		framing framing
 		max     int
 		want    []string
 		err     error
 	}{
-		{"nothing", "", Line, 9, nil, io.EOF},
-		{"lines", "a\n\nb\n", Line, 9, []string{"a", "", "b"}, io.EOF},
-		{"a last line without a newline", "a\nb", Line, 9, []string{"a", "b"}, io.EOF},
-		{"only the newline is stripped", "a\r\n", Line, 9, []string{"a\r"}, io.EOF},
-		{"a long line", long + "\n", Line, len(long), []string{long}, io.EOF},
-		{"a line at the bound", "123456789\n", Line, 9, []string{"123456789"}, io.EOF},
-		{"a line over the bound", "1234567890\n", Line, 9, nil, ErrTooLong},
-		{"nul", "a\nb\x00\x00", Nul, 9, []string{"a\nb", ""}, io.EOF},
-		{"lengths", "\x00\x00\x00\x02\n\x00\x00\x00\x00\x00", Length, 9, []string{"\n\x00", ""}, io.EOF},
-		{"a length over the bound", "\x00\x00\x00\x0a", Length, 9, nil, ErrTooLong},
-		{"cut within a length", "\x00\x00\x00", Length, 9, nil, io.ErrUnexpectedEOF},
-		{"cut within a message", "\x00\x00\x00\x02x", Length, 9, nil, io.ErrUnexpectedEOF},
-		{"cut before a message", "\x00\x00\x00\x02", Length, 9, nil, io.ErrUnexpectedEOF},
-		{"raw", "a\nb\x00", Raw, 9, []string{"a\nb\x00"}, io.EOF},
-		{"raw and empty", "", Raw, 9, []string{""}, io.EOF},
-		{"raw over the bound", "1234567890", Raw, 9, nil, ErrTooLong},
+		{"nothing", "", lineFraming, 9, nil, io.EOF},
+		{"lines", "a\n\nb\n", lineFraming, 9, []string{"a", "", "b"}, io.EOF},
+		{"a last line without a newline", "a\nb", lineFraming, 9, []string{"a", "b"}, io.EOF},
+		{"only the newline is stripped", "a\r\n", lineFraming, 9, []string{"a\r"}, io.EOF},
+		{"a long line", long + "\n", lineFraming, len(long), []string{long}, io.EOF},
+		{"a line at the bound", "123456789\n", lineFraming, 9, []string{"123456789"}, io.EOF},
+		{"a line over the bound", "1234567890\n", lineFraming, 9, nil, errTooLong},
+		{"nul", "a\nb\x00\x00", nulFraming, 9, []string{"a\nb", ""}, io.EOF},
+		{"lengths", "\x00\x00\x00\x02\n\x00\x00\x00\x00\x00", lengthFraming, 9, []string{"\n\x00", ""}, io.EOF},
+		{"a length over the bound", "\x00\x00\x00\x0a", lengthFraming, 9, nil, errTooLong},
+		{"cut within a length", "\x00\x00\x00", lengthFraming, 9, nil, io.ErrUnexpectedEOF},
+		{"cut within a message", "\x00\x00\x00\x02x", lengthFraming, 9, nil, io.ErrUnexpectedEOF},
+		{"cut before a message", "\x00\x00\x00\x02", lengthFraming, 9, nil, io.ErrUnexpectedEOF},
+		{"raw", "a\nb\x00", rawFraming, 9, []string{"a\nb\x00"}, io.EOF},
+		{"raw and empty", "", rawFraming, 9, []string{""}, io.EOF},
+		{"raw over the bound", "1234567890", rawFraming, 9, nil, errTooLong},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			got, err := all(t, tt.in, tt.framing, tt.max)
@@ -64,7 +64,7 @@ func TestReader(t *testing.T) {
 
 // A huge length prefix does not cause a huge allocation.
 func TestLengthPrefixIsNotTrusted(t *testing.T) {
-	r := NewReader(strings.NewReader("\x3f\xff\xff\xffx"), Length, 1<<30)
+	r := newFrameReader(strings.NewReader("\x3f\xff\xff\xffx"), lengthFraming, 1<<30)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	if _, err := r.Next(); !errors.Is(err, io.ErrUnexpectedEOF) {
@@ -77,12 +77,12 @@ func TestLengthPrefixIsNotTrusted(t *testing.T) {
 }
 
 func TestParse(t *testing.T) {
-	for f := Line; f <= Raw; f++ {
-		if got, err := Parse(f.String()); got != f || err != nil {
+	for f := lineFraming; f <= rawFraming; f++ {
+		if got, err := parseFraming(f.String()); got != f || err != nil {
 			t.Errorf("%v: got %v, %v", f, got, err)
 		}
 	}
-	if _, err := Parse("lines"); err == nil || !strings.Contains(err.Error(), Names) {
+	if _, err := parseFraming("lines"); err == nil || !strings.Contains(err.Error(), framingChoices) {
 		t.Errorf("got %v, want the names", err)
 	}
 }
@@ -91,13 +91,13 @@ func TestParse(t *testing.T) {
 // them.
 func TestRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		f := Framing(rapid.IntRange(int(Line), int(Length)).Draw(t, "framing"))
+		f := framing(rapid.IntRange(int(lineFraming), int(lengthFraming)).Draw(t, "framing"))
 		want := rapid.SliceOf(rapid.SliceOf(rapid.Byte())).Draw(t, "messages")
 		var b bytes.Buffer
-		w := NewWriter(&b, f)
+		w := newFrameWriter(&b, f)
 		ambiguous := 0
 		for _, m := range want {
-			if f == Line && bytes.IndexByte(m, '\n') >= 0 || f == Nul && bytes.IndexByte(m, 0) >= 0 {
+			if f == lineFraming && bytes.IndexByte(m, '\n') >= 0 || f == nulFraming && bytes.IndexByte(m, 0) >= 0 {
 				ambiguous++
 			}
 			if err := w.Write(m); err != nil {
@@ -113,7 +113,7 @@ func TestRoundTrip(t *testing.T) {
 		if ambiguous > 0 {
 			return
 		}
-		r := NewReader(&b, f, 1<<20)
+		r := newFrameReader(&b, f, 1<<20)
 		for _, m := range want {
 			if got, err := r.Next(); !bytes.Equal(got, m) || err != nil {
 				t.Fatalf("got %q, %v, want %q", got, err, m)
@@ -131,15 +131,15 @@ type failing struct{}
 func (failing) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 func TestWriterReturnsErrors(t *testing.T) {
-	w := NewWriter(failing{}, Raw)
+	w := newFrameWriter(failing{}, rawFraming)
 	if err := w.Write(make([]byte, 100<<10)); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("got %v", err)
 	}
-	w = NewWriter(failing{}, Line)
+	w = newFrameWriter(failing{}, lineFraming)
 	if err := errors.Join(w.Write([]byte("x")), w.Flush()); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("got %v", err)
 	}
-	if _, err := NewWriter(failing{}, Raw).Copy(strings.NewReader("x")); !errors.Is(err, io.ErrClosedPipe) {
+	if _, err := newFrameWriter(failing{}, rawFraming).Copy(strings.NewReader("x")); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("got %v", err)
 	}
 }

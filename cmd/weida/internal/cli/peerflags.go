@@ -1,6 +1,4 @@
-// Package peerflags defines the identity and trust flags of weida's commands, and turns them into
-// TLS settings and bindings.
-package peerflags
+package cli
 
 import (
 	"errors"
@@ -18,21 +16,24 @@ import (
 	"github.com/weir-agent/weir/weida/web"
 )
 
+// This file defines the identity and trust flags of weida's commands, and turns them into
+// TLS settings and bindings.
+
 // identityVariable is the environment variable used if --identity is not set.
 const identityVariable = "WEIDA_IDENTITY"
 
-// Identity is the --identity flag.
-type Identity struct{ dir string }
+// identityFlags is the --identity flag.
+type identityFlags struct{ dir string }
 
 // Register adds the flag.
-func (i *Identity) Register(fs *pflag.FlagSet) {
+func (i *identityFlags) Register(fs *pflag.FlagSet) {
 	fs.StringVar(&i.dir, "identity", "",
 		"directory of the local key, created on first use (default from "+identityVariable+", else weida/ in your "+
 			"configuration directory)")
 }
 
 // Dir returns the identity directory.
-func (i *Identity) Dir() (string, error) {
+func (i *identityFlags) Dir() (string, error) {
 	if i.dir != "" {
 		return i.dir, nil
 	}
@@ -47,7 +48,7 @@ func (i *Identity) Dir() (string, error) {
 }
 
 // Open opens the identity, creating it if necessary.
-func (i *Identity) Open() (*weida.IdentityDir, error) {
+func (i *identityFlags) Open() (*weida.IdentityDir, error) {
 	dir, err := i.Dir()
 	if err != nil {
 		return nil, err
@@ -72,24 +73,24 @@ func trust(pins []string, anchors string) (weida.Trust, error) {
 	return t, command.Usage(err)
 }
 
-// Client holds the flags of a command that dials.
-type Client struct {
-	Identity
+// clientFlags holds the flags of a command that dials.
+type clientFlags struct {
+	identityFlags
 	anonymous bool
 	pins      []string
 	anchors   string
 }
 
 // Register adds the flags.
-func (c *Client) Register(fs *pflag.FlagSet) {
-	c.Identity.Register(fs)
+func (c *clientFlags) Register(fs *pflag.FlagSet) {
+	c.identityFlags.Register(fs)
 	fs.BoolVar(&c.anonymous, "anonymous", false, "connect without a client key")
 	fs.StringArrayVar(&c.pins, "trust", nil, "server fingerprint to trust if the address has none (repeatable)")
 	fs.StringVar(&c.anchors, "trust-ca", "", "PEM file of the CAs that sign server certificates")
 }
 
 // TLS returns the TLS settings for dialing a. They are empty for local transports.
-func (c *Client) TLS(a weida.Address) (weida.ClientTLS, error) {
+func (c *clientFlags) TLS(a weida.Address) (weida.ClientTLS, error) {
 	if a.Carrier != weida.OverQUIC && a.Carrier != weida.OverWeb {
 		return weida.ClientTLS{}, nil
 	}
@@ -107,9 +108,9 @@ func (c *Client) TLS(a weida.Address) (weida.ClientTLS, error) {
 	return weida.ClientTLS{Trust: t, Identity: id}, nil
 }
 
-// Server holds the flags of a command that listens.
-type Server struct {
-	Identity
+// serverFlags holds the flags of a command that listens.
+type serverFlags struct {
+	identityFlags
 	pins    []string
 	anchors string
 	web     web.Options
@@ -118,8 +119,8 @@ type Server struct {
 }
 
 // Register adds the flags.
-func (s *Server) Register(fs *pflag.FlagSet) {
-	s.Identity.Register(fs)
+func (s *serverFlags) Register(fs *pflag.FlagSet) {
+	s.identityFlags.Register(fs)
 	fs.StringArrayVar(&s.pins, "allow", nil,
 		"client fingerprint to allow (repeatable; without --allow or --allow-ca, any client can connect)")
 	fs.StringVar(&s.anchors, "allow-ca", "", "PEM file of the CAs that sign client certificates")
@@ -132,7 +133,7 @@ func (s *Server) Register(fs *pflag.FlagSet) {
 }
 
 // TLS returns the TLS settings for listening.
-func (s *Server) TLS() (weida.ServerTLS, error) {
+func (s *serverFlags) TLS() (weida.ServerTLS, error) {
 	id, err := s.Open()
 	if err != nil {
 		return weida.ServerTLS{}, err
@@ -148,8 +149,8 @@ func (s *Server) TLS() (weida.ServerTLS, error) {
 	return serverTLS, nil
 }
 
-// ListenAddr is an address to listen on.
-type ListenAddr struct {
+// listenAddr is an address to listen on.
+type listenAddr struct {
 	// Path is the endpoint path.
 	Path   string
 	scheme string
@@ -157,8 +158,8 @@ type ListenAddr struct {
 	socket weida.Address
 }
 
-// Bound is an active binding.
-type Bound struct {
+// bound is an active binding.
+type bound struct {
 	*weida.Binding
 	// Authority is the URL without its path, including the fingerprint: weida://sha256:…@host:port.
 	Authority string
@@ -170,8 +171,8 @@ type Bound struct {
 var errInproc = errors.New(weida.SchemeInproc + " cannot reach other processes: use " + weida.Scheme +
 	", " + weida.SchemeUnix + " or " + weida.SchemePipe)
 
-// ParseAddress parses an address to dial.
-func ParseAddress(s string) (weida.Address, error) {
+// parseAddress parses an address to dial.
+func parseAddress(s string) (weida.Address, error) {
 	a, err := weida.ParseAddress(s)
 	if err == nil && a.Carrier == weida.OverInproc {
 		err = errInproc
@@ -182,24 +183,24 @@ func ParseAddress(s string) (weida.Address, error) {
 	return a, nil
 }
 
-// ParseListenAddr parses an address to listen on. With weida:// and web://, an empty host means all
+// parseListenAddr parses an address to listen on. With weida:// and web://, an empty host means all
 // interfaces, and port 0 picks a free port.
-func ParseListenAddr(address string) (ListenAddr, error) {
+func parseListenAddr(address string) (listenAddr, error) {
 	scheme, remote, _ := strings.Cut(address, "://")
 	if scheme != weida.Scheme && scheme != weida.SchemeWeb {
-		a, err := ParseAddress(address)
-		return ListenAddr{Path: a.Path, socket: a}, err
+		a, err := parseAddress(address)
+		return listenAddr{Path: a.Path, socket: a}, err
 	}
 	i := strings.IndexByte(remote, '/')
 	if i < 0 || strings.Contains(remote[:i], "@") {
-		return ListenAddr{}, command.Usage(fmt.Errorf("%s: %w: expected %s://host:port/path, without a fingerprint",
+		return listenAddr{}, command.Usage(fmt.Errorf("%s: %w: expected %s://host:port/path, without a fingerprint",
 			address, weida.ErrInvalidAddress, scheme))
 	}
-	return ListenAddr{Path: remote[i:], scheme: scheme, remote: remote[:i]}, command.Usage(weida.CheckPath(remote[i:]))
+	return listenAddr{Path: remote[i:], scheme: scheme, remote: remote[:i]}, command.Usage(weida.CheckPath(remote[i:]))
 }
 
 // Bind binds l to p.
-func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
+func (s *serverFlags) Bind(l *weida.Listener, p listenAddr) (*bound, error) {
 	if p.scheme != weida.SchemeWeb && (s.web.Plain || len(s.web.Origins) > 0) {
 		return nil, command.Usage(errors.New("--origin and --plain need a web:// address"))
 	}
@@ -227,7 +228,7 @@ func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &Bound{Binding: b, Authority: p.socket.Carrier.Scheme() + "://" + p.socket.Authority()}, nil
+		return &bound{Binding: b, Authority: p.socket.Carrier.Scheme() + "://" + p.socket.Authority()}, nil
 	}
 	serverTLS, err := s.TLS()
 	if err != nil {
@@ -247,7 +248,7 @@ func (s *Server) Bind(l *weida.Listener, p ListenAddr) (*Bound, error) {
 	if err != nil {
 		return nil, errors.Join(err, b.Close())
 	}
-	return &Bound{
+	return &bound{
 		Binding: b, Open: serverTLS.ClientTrust == nil,
 		Authority: fmt.Sprintf("%s://%s@%s", p.scheme, id.Fingerprint(), reachable(b.Addr())),
 	}, nil

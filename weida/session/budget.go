@@ -1,16 +1,17 @@
-// Package budget divides a fixed amount of memory among links (docs/weida-protocol.md, "Memory").
-//
-// A link pays for what it holds, not for what its limits would allow, so a few links can use much
-// and many links little. Bytes that a peer has sent cannot be refused after the fact, so the total is
-// kept by closing links. It pays for its peer's open streams, headers, unread payload and filters, and in
-// a broker for the messages that are not yet stored.
-package budget
+package session
 
 import (
 	"sync"
 	"sync/atomic"
 	"time"
 )
+
+// This file divides a fixed amount of memory among links (docs/weida-protocol.md, "Memory").
+//
+// A link pays for what it holds, not for what its limits would allow, so a few links can use much
+// and many links little. Bytes that a peer has sent cannot be refused after the fact, so the total is
+// kept by closing links. It pays for its peer's open streams, headers, unread payload and filters, and in
+// a broker for the messages that are not yet stored.
 
 const (
 	// minAllowance is what Allowance grants however full the budget is.
@@ -22,8 +23,8 @@ const (
 	stalledLag = 4096
 )
 
-// Budget is the memory of all links. It is safe for concurrent use.
-type Budget struct {
+// budget is the memory of all links. It is safe for concurrent use.
+type budget struct {
 	size         int64
 	limit        atomic.Int64 // what the links' fixed cost leaves of size
 	start        time.Time
@@ -31,29 +32,29 @@ type Budget struct {
 	closing      atomic.Int64 // what evicted links held, until their accounts are closed
 	reclaiming   atomic.Bool  // a call of Charge is evicting links
 
-	mu       sync.Mutex // taken before any Account.mu
-	accounts map[*Account]struct{}
+	mu       sync.Mutex // taken before any account.mu
+	accounts map[*account]struct{}
 }
 
-// New returns a budget of limit bytes, or nil, which has no limit, if limit is 0.
-func New(limit int) *Budget {
+// newBudget returns a budget of limit bytes, or nil, which has no limit, if limit is 0.
+func newBudget(limit int) *budget {
 	if limit == 0 {
 		return nil
 	}
-	return &Budget{size: int64(limit), start: time.Now(), accounts: map[*Account]struct{}{}}
+	return &budget{size: int64(limit), start: time.Now(), accounts: map[*account]struct{}{}}
 }
 
 // resizeLocked follows a change of the number of links.
-func (b *Budget) resizeLocked() { b.limit.Store(max(b.size-int64(len(b.accounts))*linkCost, b.size/3)) }
+func (b *budget) resizeLocked() { b.limit.Store(max(b.size-int64(len(b.accounts))*linkCost, b.size/3)) }
 
-// MaxBodies returns the part of a budget of limit bytes that bodies may take. The rest lets them arrive.
-func MaxBodies(limit int) int { return limit / 3 * 2 }
+// maxBodies returns the part of a budget of limit bytes that bodies may take. The rest lets them arrive.
+func maxBodies(limit int) int { return limit / 3 * 2 }
 
-// Account is one link's part of a budget. A nil Account allows everything.
-type Account struct {
-	budget  *Budget
+// account is one link's part of a budget. A nil account allows everything.
+type account struct {
+	budget  *budget
 	evict   func()
-	evicted int64 // its part of Budget.closing; guarded by Budget.mu
+	evicted int64 // its part of budget.closing; guarded by budget.mu
 
 	mu           sync.Mutex
 	closed       bool
@@ -63,11 +64,11 @@ type Account struct {
 }
 
 // Open adds a link. evict must close it without blocking. It is called at most once.
-func (b *Budget) Open(evict func()) *Account {
+func (b *budget) Open(evict func()) *account {
 	if b == nil {
 		return nil
 	}
-	a := &Account{budget: b, evict: evict}
+	a := &account{budget: b, evict: evict}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.accounts[a] = struct{}{}
@@ -76,7 +77,7 @@ func (b *Budget) Open(evict func()) *Account {
 }
 
 // Close gives back all that the link holds. Later calls on a have no effect.
-func (a *Account) Close() {
+func (a *account) Close() {
 	if a == nil {
 		return
 	}
@@ -88,7 +89,7 @@ func (a *Account) Close() {
 }
 
 // evictLocked closes a's link. Its memory stops counting at once, so that no other link is evicted for it.
-func (b *Budget) evictLocked(a *Account) {
+func (b *budget) evictLocked(a *account) {
 	a.evicted = b.removeLocked(a)
 	b.closing.Add(a.evicted)
 	a.evict()
@@ -96,12 +97,12 @@ func (b *Budget) evictLocked(a *Account) {
 
 // Overdrawn reports whether evicted links have yet to free much of their memory. On a busy machine the other
 // links can fill the budget again many times before that, unless they wait.
-func (a *Account) Overdrawn() bool {
+func (a *account) Overdrawn() bool {
 	return a != nil && a.budget.closing.Load() > a.budget.limit.Load()/8
 }
 
 // removeLocked closes an account, and returns what it held.
-func (b *Budget) removeLocked(a *Account) (held int64) {
+func (b *budget) removeLocked(a *account) (held int64) {
 	delete(b.accounts, a)
 	b.resizeLocked()
 	a.mu.Lock()
@@ -113,7 +114,7 @@ func (b *Budget) removeLocked(a *Account) (held int64) {
 	return held
 }
 
-func (a *Account) add(held, bodies int64) {
+func (a *account) add(held, bodies int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.closed {
@@ -127,7 +128,7 @@ func (a *Account) add(held, bodies int64) {
 // Charge records that the link holds n more bytes, or fewer if n is negative. While the total exceeds
 // the limit, it evicts links, possibly this one. It does not wait for another call that is doing so: the
 // caller may be the goroutine that closes an evicted link, whose memory is not free until then.
-func (a *Account) Charge(n int) {
+func (a *account) Charge(n int) {
 	if a == nil || n == 0 {
 		return
 	}
@@ -140,9 +141,9 @@ func (a *Account) Charge(n int) {
 	}
 }
 
-func (b *Budget) reclaimLocked() {
+func (b *budget) reclaimLocked() {
 	for b.used.Load() > b.limit.Load() {
-		worst, _ := b.worstLocked(func(a *Account) int64 { return a.held })
+		worst, _ := b.worstLocked(func(a *account) int64 { return a.held })
 		if worst == nil { // memory was released meanwhile
 			return
 		}
@@ -152,7 +153,7 @@ func (b *Budget) reclaimLocked() {
 
 // Hold asks for n bytes for a body, and reports whether it got them. If bodies have all they may, it
 // takes them from a stalled link, or from any link for one that is within its share.
-func (a *Account) Hold(n int) bool {
+func (a *account) Hold(n int) bool {
 	if a == nil {
 		return true
 	}
@@ -162,12 +163,12 @@ func (a *Account) Hold(n int) bool {
 	a.mu.Lock()
 	closed, modest := a.closed, a.bodies+int64(n) <= b.shareLocked()
 	a.mu.Unlock()
-	room := min(int64(MaxBodies(int(b.size))), b.limit.Load()/4*3) - int64(n)
+	room := min(int64(maxBodies(int(b.size))), b.limit.Load()/4*3) - int64(n)
 	if closed || room < 0 {
 		return false
 	}
 	for b.bodies.Load() > room {
-		worst, lag := b.worstLocked(func(a *Account) int64 { return a.bodies })
+		worst, lag := b.worstLocked(func(a *account) int64 { return a.bodies })
 		if worst == nil || worst == a || lag < stalledLag && !modest {
 			return false
 		}
@@ -179,7 +180,7 @@ func (a *Account) Hold(n int) bool {
 }
 
 // Release gives back n bytes from Hold.
-func (a *Account) Release(n int) {
+func (a *account) Release(n int) {
 	if a != nil {
 		a.add(-int64(n), -int64(n))
 	}
@@ -187,11 +188,11 @@ func (a *Account) Release(n int) {
 
 // shareLocked returns the amount up to which a link is never evicted. It is half of an equal share, so
 // some link exceeds it whenever the budget, or its part for bodies, is used up.
-func (b *Budget) shareLocked() int64 { return b.limit.Load() / int64(2*max(1, len(b.accounts))) }
+func (b *budget) shareLocked() int64 { return b.limit.Load() / int64(2*max(1, len(b.accounts))) }
 
 // worstLocked returns, among the links whose amount exceeds their share, the one with the highest lag:
 // the ratio of that amount to its recent progress. So a busy link outlasts a smaller one that is stalled.
-func (b *Budget) worstLocked(amount func(*Account) int64) (worst *Account, lag float64) {
+func (b *budget) worstLocked(amount func(*account) int64) (worst *account, lag float64) {
 	share, now := b.shareLocked(), b.now()
 	for a := range b.accounts {
 		a.mu.Lock()
@@ -205,9 +206,9 @@ func (b *Budget) worstLocked(amount func(*Account) int64) (worst *Account, lag f
 	return worst, lag
 }
 
-func (b *Budget) now() int64 { return int64(time.Since(b.start) / time.Second) }
+func (b *budget) now() int64 { return int64(time.Since(b.start) / time.Second) }
 
-func (a *Account) advanceLocked(now int64) {
+func (a *account) advanceLocked(now int64) {
 	switch {
 	case now <= a.second:
 		return
@@ -220,7 +221,7 @@ func (a *Account) advanceLocked(now int64) {
 }
 
 // Progress records that n bytes from the link were put to use.
-func (a *Account) Progress(n int) {
+func (a *account) Progress(n int) {
 	if a == nil || n == 0 {
 		return
 	}
@@ -233,6 +234,6 @@ func (a *Account) Progress(n int) {
 
 // Allowance returns how much one kind of the link's streams may hold before further ones must wait. It
 // shrinks as the budget fills. a must not be nil.
-func (a *Account) Allowance() int64 {
+func (a *account) Allowance() int64 {
 	return max(minAllowance, (a.budget.limit.Load()-a.budget.used.Load())/8)
 }

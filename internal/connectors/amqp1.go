@@ -1,6 +1,4 @@
-// Package amqp1 connects a queue to an AMQP 1.0 server. Azure/go-amqp is only a client, so it cannot
-// listen.
-package amqp1
+package connectors
 
 import (
 	"bytes"
@@ -20,6 +18,9 @@ import (
 	"github.com/weir-agent/weir/weida/connector"
 )
 
+// This file connects a queue to an AMQP 1.0 server. Azure/go-amqp is only a client, so it cannot
+// listen.
+
 const (
 	// overheadBytes is what an incoming message may have beyond its body.
 	overheadBytes = 64 << 10
@@ -30,13 +31,13 @@ const (
 	EncodedType = "message/x-amqp1"
 )
 
-// Parse parses amqp1[+tls]://[USER@]HOST[:PORT]/ADDRESS.
-func Parse(text string, login *connector.Login) (*foreign.Address, error) {
+// parseAMQP1 parses amqp1[+tls]://[USER@]HOST[:PORT]/ADDRESS.
+func parseAMQP1(text string, login *connector.Login) (*foreign.Address, error) {
 	return foreign.Parse(text, (*foreign.Login)(login))
 }
 
-// Options describe a link.
-type Options struct {
+// amqp1Options describe a link.
+type amqp1Options struct {
 	// Name identifies this client to the server.
 	Name string
 	// Sends selects Remote.Send instead of Remote.Receive.
@@ -45,32 +46,32 @@ type Options struct {
 	Credit, MaxBytes int
 }
 
-type remote struct {
-	Options
+type amqp1Remote struct {
+	amqp1Options
 	address string
 	conn    *connection
 	sender  *amqp.Sender
 	source  *amqp.Receiver
 }
 
-// Open connects to the server and attaches a link.
-func Open(ctx context.Context, a *foreign.Address, o Options) (connector.Remote, error) {
+// openAMQP1 connects to the server and attaches a link.
+func openAMQP1(ctx context.Context, a *foreign.Address, o amqp1Options) (connector.Remote, error) {
 	return foreign.Failover(ctx, a.Hosts, func(ctx context.Context, host string) (connector.Remote, error) {
-		return open(ctx, a, host, o)
+		return openAMQP1Host(ctx, a, host, o)
 	})
 }
 
-func open(ctx context.Context, a *foreign.Address, host string, o Options) (connector.Remote, error) {
+func openAMQP1Host(ctx context.Context, a *foreign.Address, host string, o amqp1Options) (connector.Remote, error) {
 	if o.Sends {
 		if err := checkQueue(ctx, a, host, o.Name); err != nil {
 			return nil, err
 		}
 	}
-	conn, err := dial(ctx, a, host, o.Name)
+	conn, err := dialAMQP1(ctx, a, host, o.Name)
 	if err != nil {
 		return nil, err
 	}
-	r := &remote{Options: o, address: a.Name, conn: conn}
+	r := &amqp1Remote{amqp1Options: o, address: a.Name, conn: conn}
 	if err := r.attach(ctx); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("attach to %s: %w", a.Name, err)
@@ -86,7 +87,7 @@ type connection struct {
 
 func (c *connection) Close() { c.socket.Shutdown(func() { _ = c.Conn.Close() }) }
 
-func dial(ctx context.Context, a *foreign.Address, host, name string) (*connection, error) {
+func dialAMQP1(ctx context.Context, a *foreign.Address, host, name string) (*connection, error) {
 	options := &amqp.ConnOptions{ContainerID: name, SASLType: amqp.SASLTypeAnonymous()}
 	options.HostName, _, _ = net.SplitHostPort(host) // Dial reports an invalid one
 	if a.VirtualHost != "" {
@@ -112,7 +113,7 @@ func dial(ctx context.Context, a *foreign.Address, host, name string) (*connecti
 }
 
 // attach opens a link whose deliveries are unsettled. go-amqp fails if the server wants another mode.
-func (r *remote) attach(ctx context.Context) error {
+func (r *amqp1Remote) attach(ctx context.Context) error {
 	session, err := r.conn.NewSession(ctx, nil)
 	if err != nil {
 		return err
@@ -142,7 +143,7 @@ func checkQueue(ctx context.Context, a *foreign.Address, host, name string) erro
 	if !strings.HasPrefix(a.Name, "/amq/queue/") {
 		return nil
 	}
-	conn, err := dial(ctx, a, host, name)
+	conn, err := dialAMQP1(ctx, a, host, name)
 	if err != nil {
 		return err
 	}
@@ -159,7 +160,7 @@ func checkQueue(ctx context.Context, a *foreign.Address, host, name string) erro
 
 // Send succeeds only on the outcome "accepted". Sender.Send would also succeed on "released" and
 // "modified", by which a server says that it has not taken the message.
-func (r *remote) Send(ctx context.Context, m *connector.Message) error {
+func (r *amqp1Remote) Send(ctx context.Context, m *connector.Message) error {
 	receipt, err := r.sender.SendWithReceipt(ctx, toAMQP(m), nil)
 	if err != nil {
 		return err
@@ -180,7 +181,7 @@ func (r *remote) Send(ctx context.Context, m *connector.Message) error {
 	return fmt.Errorf("%w for %s: the outcome is %v", foreign.ErrBusy, r.address, state)
 }
 
-func (r *remote) Receive(
+func (r *amqp1Remote) Receive(
 	ctx context.Context, subscribed func(), handle func(context.Context, *connector.Message) error,
 ) error {
 	subscribed()
@@ -218,7 +219,7 @@ func (r *remote) Receive(
 	return work.Wait()
 }
 
-func (r *remote) Close() { r.conn.Close() } // unsettled messages are redelivered
+func (r *amqp1Remote) Close() { r.conn.Close() } // unsettled messages are redelivered
 
 func toAMQP(m *connector.Message) *amqp.Message {
 	out := amqp.NewMessage(m.Body)

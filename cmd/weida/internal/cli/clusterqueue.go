@@ -1,6 +1,6 @@
-//go:build cluster
+//go:build cluster && (linux || darwin)
 
-package clustercmd
+package cli
 
 import (
 	"bytes"
@@ -23,8 +23,8 @@ import (
 	"github.com/weir-agent/weir/weida/cluster"
 )
 
-// pollInterval is how often --wait polls.
-const pollInterval = 50 * time.Millisecond
+// clusterPollInterval is how often --wait polls.
+const clusterPollInterval = 50 * time.Millisecond
 
 // withClient adds --admin to cmd and makes it call run with a client for that node.
 func withClient(cmd *cobra.Command, run func(client *brokerapi.Client, args []string) error) {
@@ -98,10 +98,12 @@ func changedFields(cmd *cobra.Command) (fields map[string]any, err error) {
 	return fields, err
 }
 
-// AddTo adds the commands that change queues to `weida queue`.
-func AddTo(queue *cobra.Command) { queue.AddCommand(newCreate(), newSet(), newDelete()) }
+// addQueueCommands adds the commands that change queues to `weida queue`.
+func addQueueCommands(queue *cobra.Command) {
+	queue.AddCommand(newQueueCreate(), newQueueSet(), newQueueDelete())
+}
 
-func newCreate() *cobra.Command {
+func newQueueCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create QUEUE",
 		Short: "Create a queue in a cluster",
@@ -143,7 +145,7 @@ func faultTolerance(path string, fiveReplicas bool) string {
 		"To survive two, use five nodes and run: weida queue set " + path + " --replicas 5"
 }
 
-func newSet() *cobra.Command {
+func newQueueSet() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "set QUEUE",
 		Short:   "Change the given settings of a queue in a cluster",
@@ -167,7 +169,7 @@ func newSet() *cobra.Command {
 	return cmd
 }
 
-func newDelete() *cobra.Command {
+func newQueueDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete QUEUE",
 		Short: "Delete a queue in a cluster",
@@ -268,7 +270,7 @@ func poll(ctx context.Context, limit time.Duration, done func() (bool, error), t
 			return err
 		}
 		select {
-		case <-time.After(pollInterval):
+		case <-time.After(clusterPollInterval):
 		case <-end:
 			return timeoutErr()
 		case <-ctx.Done():

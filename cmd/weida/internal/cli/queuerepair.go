@@ -1,4 +1,6 @@
-package queuecmd
+//go:build linux || darwin
+
+package cli
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package budget
+package session
 
 import (
 	"math/rand/v2"
@@ -11,17 +11,17 @@ import (
 func TestDrawnUse(t *testing.T) {
 	const limit, links = 1 << 20, 16
 	type link struct {
-		*Account
+		*account
 		charged, bodies int
 	}
 	for seed := range uint64(50) {
-		rng, b, evictions := rand.New(rand.NewPCG(seed, 0)), New(limit), 0
+		rng, b, evictions := rand.New(rand.NewPCG(seed, 0)), newBudget(limit), 0
 		all := make([]*link, links)
 		for range 2000 {
 			for i := range all {
 				if all[i] == nil {
 					l := new(link)
-					all[i], l.Account = l, b.Open(func() {
+					all[i], l.account = l, b.Open(func() {
 						if l.charged+l.bodies <= limit/(6*links) {
 							t.Fatalf("seed %d: a link with %d bytes was evicted", seed, l.charged+l.bodies)
 						}
@@ -54,7 +54,7 @@ func TestDrawnUse(t *testing.T) {
 					total, bodies = total+l.charged+l.bodies, bodies+l.bodies
 				}
 			}
-			if total > limit || bodies > MaxBodies(limit) || int64(total) != b.used.Load() {
+			if total > limit || bodies > maxBodies(limit) || int64(total) != b.used.Load() {
 				t.Fatalf("seed %d: links hold %d, %d in bodies; the budget counts %d", seed, total, bodies,
 					b.used.Load())
 			}
@@ -67,7 +67,7 @@ func TestDrawnUse(t *testing.T) {
 
 func TestBodiesAreTakenOnlyFromStalledLinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, evicted := New(48<<20), false
+		b, evicted := newBudget(48<<20), false
 		slow, other := b.Open(func() { evicted = true }), b.Open(func() { t.Error("the new link was evicted") })
 		slow.Hold(16 << 20)
 		for range 5 {
@@ -85,7 +85,7 @@ func TestBodiesAreTakenOnlyFromStalledLinks(t *testing.T) {
 }
 
 func TestBusyLinkOutlastsStalledOnes(t *testing.T) {
-	b, evicted := New(1<<20+3*linkCost), 0
+	b, evicted := newBudget(1<<20+3*linkCost), 0
 	busy := b.Open(func() { t.Error("the busy link was evicted") })
 	busy.Progress(1 << 20)
 	busy.Charge(512 << 10)
@@ -99,12 +99,12 @@ func TestBusyLinkOutlastsStalledOnes(t *testing.T) {
 
 func TestIdleLinksShrinkTheBudget(t *testing.T) {
 	const limit = 96 << 20
-	b := New(limit)
+	b := newBudget(limit)
 	a := b.Open(func() { t.Error("the link was evicted") })
-	if !a.Hold(MaxBodies(limit)) {
+	if !a.Hold(maxBodies(limit)) {
 		t.Error("a lone link cannot hold the largest body")
 	}
-	a.Release(MaxBodies(limit))
+	a.Release(maxBodies(limit))
 	for range 10_000 {
 		b.Open(func() {})
 	}

@@ -1,4 +1,4 @@
-package amqp1
+package connectors
 
 import (
 	"reflect"
