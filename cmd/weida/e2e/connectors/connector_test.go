@@ -381,11 +381,18 @@ func testClusterConnectors(t *testing.T, creds *credentials, remotes map[string]
 		return strings.Contains(must("connector", "list"),
 			"degraded")
 	})
+	all("while the other systems are down")
+	for _, c := range ledgers { // they would take the CPU time that the servers need to start
+		c.Pause()
+	}
 	for _, s := range servers {
 		s.Run()
 	}
 	for _, s := range servers {
 		s.AwaitReady()
+	}
+	for _, c := range ledgers {
+		c.Resume()
 	}
 	all("after the other systems")
 	victim := weidatest.Owner(t, nodes, "/kafka/out")

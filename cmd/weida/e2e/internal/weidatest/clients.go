@@ -66,6 +66,7 @@ func (l *Traffic) String() string { return fmt.Sprint(l.sent.AckedCount(), " con
 // Clients is a set of producers and consumers connected to all nodes.
 type Clients struct {
 	Ledger    *Traffic
+	paused    sync.RWMutex // a producer holds it for reading while it sends
 	rt        *weida.Runtime
 	id        *weida.Identity
 	urls      []string
@@ -150,10 +151,18 @@ func (c *Clients) produce(ctx context.Context, r *weida.Requester) {
 		name := rand.Text()[:nameBytes]
 		copy(body, name)
 		c.Ledger.sent.Send(name) // once, since each retry has the same id
+		c.paused.RLock()
 		for ctx.Err() == nil && !c.request(ctx, r, string(id), body) {
 		}
+		c.paused.RUnlock()
 	}
 }
+
+// Pause waits for the messages that are being sent, and stops the producers until Resume.
+func (c *Clients) Pause() { c.paused.Lock() }
+
+// Resume ends a Pause.
+func (c *Clients) Resume() { c.paused.Unlock() }
 
 func (c *Clients) request(ctx context.Context, r *weida.Requester, id string, body []byte) bool {
 	limit, cancel := context.WithTimeout(ctx, 5*time.Second)
