@@ -245,6 +245,35 @@ func TestClusterGrowthProcedure(t *testing.T) {
 	s.finish()
 }
 
+func TestClusterGrowthProcedureWithANodeDown(t *testing.T) {
+	s := newSite(t, 3)
+	s.nodes[2].P.Kill()
+	weidatest.Configure(t, s.nodes)
+	if out, err := s.step("Restart or upgrade a node", 1); err == nil || !strings.Contains(out, "--force") {
+		t.Errorf("the first step of a restart gave %v: %s", err, out)
+	}
+	s.restart(s.nodes[:2]...) // the operator accepts the outage
+	weidatest.LaunchAll(t, s.nodes[3:])
+	s.must("queue", "list", weidatest.Patiently, "--allow-degraded")
+
+	// The procedure changes the queue at once, and then waits for the missing replica.
+	followed := make(chan error, 1)
+	go func() {
+		_, err := s.step("Survive two failures", 1)
+		followed <- err
+	}()
+	s.awaitOutput(`/orders .*4 of 5 replicas are current`, "queue", "list")
+	s.clients.Ledger.AwaitProgress(t)
+	if len(followed) > 0 {
+		t.Fatalf("the procedure ended with a replica down: %v", <-followed)
+	}
+	weidatest.LaunchAll(t, s.nodes[2:3])
+	weidatest.Succeed(t, <-followed)
+	s.nodes[1].P.Kill()
+	s.nodes[3].P.Kill()
+	s.finish()
+}
+
 func TestClusterResizeAndBackupProcedures(t *testing.T) {
 	for name, down := range map[string]bool{"healthy": false, "one down": true} {
 		t.Run(name, func(t *testing.T) {
