@@ -20,6 +20,7 @@ type quota struct {
 	sinceWait    int // requests accepted since the last Retry-After
 	slowRiseTill time.Time
 	lastRise     float64 // the factor of the last round, until a Retry-After has undone it
+	lastCut      float64 // the factor of the last round if it lowered the rate, or 0
 
 	round        quotaRound
 	lastStart    time.Time
@@ -190,7 +191,9 @@ func (q *quota) needless(now time.Time) bool {
 func (q *quota) endRound(now time.Time) {
 	actual := max(q.round.sending/time.Duration(len(q.round.calls)), leastGap)
 	q.reviewRandom()
-	switch factor := q.factor(now); {
+	factor := q.factor(now)
+	q.lastCut = 0
+	switch {
 	case q.cutWasUseless(actual, now):
 		q.random = q.alike.share()
 		q.proof = q.alike
@@ -200,6 +203,7 @@ func (q *quota) endRound(now time.Time) {
 		q.sinceRandom = tally{}
 	case factor < 1:
 		q.setGap(actual, factor)
+		q.lastCut = factor
 	case q.gap < actual/4: // it holds nothing back
 		q.gap = 0
 		if now.Before(q.randomTill) {
@@ -255,7 +259,12 @@ func (q *quota) factor(now time.Time) float64 {
 	if now.Before(q.randomTill) {
 		factor /= q.random
 	}
-	if r.refused == 0 {
+	switch {
+	case r.refused == 0 && q.lastCut > 0:
+		// The quota lies between this rate and the last, so try halfway. Doubling could repeat the same three
+		// rates forever, since a quota without a burst refuses half of the requests at both of the higher ones.
+		factor = 1 / math.Sqrt(q.lastCut)
+	case r.refused == 0:
 		factor = 2
 	}
 	if now.Before(q.slowRiseTill) {
