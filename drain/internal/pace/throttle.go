@@ -175,6 +175,9 @@ func (h *throttle) beginCheck(retryAfter time.Duration) int {
 	return checkRetries
 }
 
+// checking reports whether the next request is a retry of a check.
+func (h *throttle) checking() bool { return h.streak.active() && h.streak.pauses == 0 }
+
 // pause follows the table for a refusal.
 func (h *throttle) pause(a Answer, now time.Time) time.Duration {
 	lasted := now.Sub(h.streak.began)
