@@ -91,7 +91,7 @@ func (o *Options) Declare(s *setting.Section) {
 		"from its first record, and at most half of max_age. 0: send immediately. Unless this is set, the HTTP "+
 		"formats raw and request send immediately, because each record is a request of its own.")
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: adaptive concurrency, which "+
-		"increases while throughput improves. 1: one request at a time, in strict order for each tenant and "+
+		"increases while throughput improves. 1: one request at a time, in order for each tenant and "+
 		"signal, except for a record that keeps failing. If the sink's concurrency is set above 1, that batch is "+
 		"sent in parallel.").
 		Formerly(4).Between(0, wab.MaxMarks)
