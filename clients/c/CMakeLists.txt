@@ -43,6 +43,14 @@ if(WEIR_USE_OPENSSL)
   endif()
 endif()
 
+# A program that links the static library must link its dependencies too.
+if(BUILD_SHARED_LIBS)
+  set(WEIR_PC_REQUIRES_KEY "Requires.private")
+else()
+  set(WEIR_PC_REQUIRES_KEY "Requires")
+endif()
+# The prefix is relative to weir.pc, because cmake --install --prefix can still change it.
+file(RELATIVE_PATH WEIR_PC_PREFIX "${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig" "${CMAKE_INSTALL_PREFIX}")
 configure_file(weir.pc.in weir.pc @ONLY)
 install(TARGETS weir EXPORT weirTargets)
 include(CMakePackageConfigHelpers)

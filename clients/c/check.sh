@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# needs: gcc cmake python3
+# needs: gcc cmake pkg-config python3
 # Builds and tests the C client: unit tests and fuzzing (with sanitizers, and with and without
 # zlib), conformance vectors, and daemon kills.
 set -euo pipefail
@@ -22,6 +22,12 @@ ctest --test-dir "$build/release" --output-on-failure
 cmake --install "$build/release" --prefix "$build/prefix" >/dev/null
 cmake -S tests/package -B "$build/user" -DCMAKE_PREFIX_PATH="$build/prefix" >/dev/null
 cmake --build "$build/user" -- -s
+# So does pkg-config, with the static library of the README's commands.
+cmake -S . -B "$build/static" -DBUILD_TESTING=OFF -DCMAKE_INSTALL_LIBDIR=lib >/dev/null
+cmake --build "$build/static" -- -s
+cmake --install "$build/static" --prefix "$build/static-prefix" >/dev/null
+read -ra flags < <(PKG_CONFIG_PATH="$build/static-prefix/lib/pkgconfig" pkg-config --cflags --libs weir)
+gcc -D_GNU_SOURCE -o "$build/static/health" tests/health.c "${flags[@]}"
 echo "conformance vectors, C:"
 "${conformance[@]}" run -strict -- "$build/sanitized/codec_lines"
 "${conformance[@]}" run -strict -- "$build/release/codec_lines"
