@@ -216,6 +216,7 @@ func TestReplayExplainsMistakes(t *testing.T) {
 		{"--since 1h --data-dir .", 1, "not a data directory"},
 		{"--since 1h", 1, "the daemon or another replay is writing"},
 		{"--since 2h --until 1h --to other.toml", 0, "replayed 0 records"},
+		{"--since 2020-01-01 --until 2020-01-02 --to other.toml", 0, "no record matches"},
 		{"--since 1h --to other.toml", 0, "replayed 1 record"},
 	} {
 		cmd := s.Command(strings.Fields("replay " + c.args)...)

@@ -58,6 +58,11 @@ func (f *replayFlags) printResult(cmd *cobra.Command, s streams, plan *replay.Pl
 	printUndelivered(s.err, plan.Undelivered)
 	problems := slices.Concat(plan.Missing, r.Problems)
 	if len(problems) == 0 && len(r.Remainder) == 0 {
+		rangeIsEmpty := r.Records == 0 && plan.Undelivered == replay.Undelivered{}
+		if rangeIsEmpty && !o.Since.IsZero() {
+			fmt.Fprintln(s.err, "warning: no record matches. Check the dates and the time zone; "+
+				"weir status shows how far back a replay reaches")
+		}
 		return nil
 	}
 	fmt.Fprintln(s.err, "weir: the replay is incomplete:")
