@@ -23,7 +23,8 @@ const byCA = "ca"
 
 // Help describes the entries, for the setting that lists them.
 const Help = `Each entry is "NAME KEY RIGHT…", like "edge-17 sha256:… publish". KEY is a fingerprint, or ca for a ` +
-	`certificate with that common name. The rights are optional: publish, consume, either with :/PATH, or none.`
+	`certificate with that common name. The rights are optional. They are publish and consume, which a suffix ` +
+	`like :/orders limits to one path, or the word none, which grants nothing.`
 
 // entry is one line of the table. Without rights, the defaults of the queue or hub apply.
 type entry struct {
