@@ -63,8 +63,15 @@ def test_a_full_queue_drops_and_reports_records(daemon: Daemon) -> None:
     assert dropped == 100 - 14
     daemon.start()
     handler.close()
-    until(lambda: len(daemon.ids()) == 15)
-    assert any("%d log records were dropped" % dropped in line for line in daemon.ids())
+
+    def reported() -> int:
+        """Add up the notices. There are two if the handler's thread starts in the middle of the drops."""
+        notices = {line: ids for line, ids in daemon.ids().items() if "were dropped" in line}
+        return sum(int(json.loads(line)["message"].split()[0]) * len(ids) for line, ids in notices.items())
+
+    until(lambda: reported() == dropped)
+    kept = {"line %02d" % i for i in range(14)}
+    until(lambda: {line for line in daemon.ids() if "were dropped" not in line} == kept)
 
 
 def test_closing_is_bounded(tmp_path: object, capsys: pytest.CaptureFixture[str]) -> None:

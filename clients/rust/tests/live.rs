@@ -241,5 +241,11 @@ fn a_full_log_queue_drops_and_reports_lines() {
     assert_eq!(log.flush_for(LIMIT), 0);
     until("an empty backlog", || daemon.backlog() == 0);
     let delivered = std::fs::read_to_string(daemon.data.join("delivered.jsonl")).unwrap();
-    assert!(delivered.contains(&format!(r#"\"dropped\":{dropped}"#)), "{delivered}");
+    // The sender may wake while lines are being dropped, and then reports them in several records.
+    let mut reported = 0;
+    for rest in delivered.split(r#"\"dropped\":"#).skip(1) {
+        let digits: String = rest.chars().take_while(char::is_ascii_digit).collect();
+        reported += digits.parse::<usize>().unwrap();
+    }
+    assert_eq!(reported, 100 - 14, "{delivered}");
 }
