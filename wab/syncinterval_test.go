@@ -60,3 +60,48 @@ func TestBufferedRecordsAreSyncedAtIntervals(t *testing.T) {
 		}
 	})
 }
+
+// docs/guarantees.md promises this interval. Later records must not postpone the sync.
+func TestABufferedRecordIsSyncedWithin200msByDefault(t *testing.T) {
+	const promised = 200 * time.Millisecond
+	for name, records := range map[string]int{"alone": 1, "followed by others": 10} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := vfstest.NewDisk()
+				l, err := Open("", Options{FS: disk, SegmentBytes: MinSegmentBytes})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer l.Close()
+				for round := 1; round <= 3; round++ {
+					synctest.Wait()
+					for range records {
+						ticket, err := l.Shards()[0].Append(record.Buffered, []byte("x"))
+						if err == nil {
+							err = ticket.Wait()
+						}
+						if err != nil {
+							t.Fatal(err)
+						}
+						<-time.After(promised / time.Duration(records))
+					}
+					synctest.Wait()
+					if got, want := recordsAfterAPowerCut(t, disk), round*records; got != want {
+						t.Fatalf("%d records survive a power cut, want %d", got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func recordsAfterAPowerCut(t *testing.T, disk *vfstest.Disk) int {
+	t.Helper()
+	image := disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
+	l, err := Open("", Options{FS: image, SegmentBytes: MinSegmentBytes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	return int(l.Shards()[0].Stats().BacklogRecords)
+}
