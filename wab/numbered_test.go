@@ -343,3 +343,45 @@ func TestManyWritersCostLittle(t *testing.T) {
 		t.Errorf("%d writers, %d syncs", known, s.Stats().Syncs-syncs)
 	}
 }
+
+// Nothing proves that the last sync before a crash succeeded. So its records count as stored only
+// once their segment has been copied, which needs space.
+func TestARestartOnAFullDiskDuplicatesOnlyTheLastSync(t *testing.T) {
+	for name, c := range map[string]struct {
+		free      int64
+		stored    []string
+		uncertain uint64
+	}{
+		"space": {vfstest.DiskBytes, []string{"0/1", "0/2", "0/3", "0/4"}, 0},
+		"full":  {0, []string{"0/1", "0/2", "0/3", "0/4", "0/3", "0/4"}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk, _, _, _, s := rig(t)
+				mustAppendLines(t, s, wab.Numbering{First: 1}, 2)
+				mustAppendLines(t, s, wab.Numbering{First: 3}, 2)
+				synctest.Wait()
+
+				disk = disk.Kill()
+				disk.SetFree(c.free)
+				s = open(t, disk).Shards()[0]
+				synctest.Wait()
+				disk.SetFree(vfstest.DiskBytes)
+				advance(wab.Defaults().RetryInterval)
+
+				r := mustAppendLines(t, s, wab.Numbering{First: 1, Oldest: true, Resent: true}, 4)
+				if got := s.Stats().UncertainRecords; got != c.uncertain || r.Uncertain != (c.uncertain > 0) {
+					t.Errorf("%d records are counted as uncertain, want %d; receipt %+v", got, c.uncertain, r)
+				}
+				read, _, err := Reopen(disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), crashOptions())
+				var stored []string
+				for _, rec := range read {
+					stored = append(stored, label(rec))
+				}
+				if err != nil || !slices.Equal(stored, c.stored) {
+					t.Errorf("the log has %v, want %v: %v", stored, c.stored, err)
+				}
+			})
+		})
+	}
+}
