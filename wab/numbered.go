@@ -19,8 +19,8 @@ type unsettled struct {
 	pending  map[progress.Key]pendingEntry // each writer's latest entry in those groups
 	// spareEntries is the emptied progress of a synced group, for the next group to fill.
 	spareEntries []progress.Entry
-	// doubted holds the writers whose nacked records may be in a retired file.
-	doubted map[progress.Key]bool
+	// doubted holds the writers whose nacked records may be in a retired file, with the last such number.
+	doubted map[progress.Key]uint64
 	// upgrading is the segment whose header is being rewritten, or nil.
 	upgrading *segmentFile
 }
@@ -82,8 +82,11 @@ func (c *committer) appendNumberedLocked(
 			e := progress.Entry{Key: key, Number: n.First - 1 + uint64(have), Token: n.Token, Value: value}
 			added = have + c.addNumberedLocked(g, e, from, d, payloads[have:])
 			r.group, r.fresh, r.Repeated = g, true, r.Repeated-(added-have)
-			r.Uncertain = r.Uncertain || uncertain || c.doubted[key]
-			delete(c.doubted, key)
+			lastDoubted, doubted := c.doubted[key]
+			r.Uncertain = r.Uncertain || uncertain || doubted
+			if n.First-1+uint64(added) >= lastDoubted {
+				delete(c.doubted, key)
+			}
 		}
 		if max(have, added) == len(payloads) {
 			if c.stats.repeated += uint64(r.Repeated); r.Uncertain {
@@ -235,7 +238,7 @@ func (c *committer) settleProgressLocked() {
 				delete(c.pending, key)
 			}
 			if !synced && g != c.gather {
-				c.doubtLocked(key)
+				c.doubtLocked(key, g.progress[i].Number)
 			}
 		}
 		if synced {
@@ -247,11 +250,11 @@ func (c *committer) settleProgressLocked() {
 	c.numbered = c.numbered[:rest]
 }
 
-func (c *committer) doubtLocked(key progress.Key) {
+func (c *committer) doubtLocked(key progress.Key, number uint64) {
 	if c.doubted == nil || len(c.doubted) >= c.log.opts.MaxWriters {
-		c.doubted = map[progress.Key]bool{}
+		c.doubted = map[progress.Key]uint64{}
 	}
-	c.doubted[key] = true
+	c.doubted[key] = max(c.doubted[key], number)
 }
 
 // settledThroughLocked returns the last segment whose progress is all in the log's table.

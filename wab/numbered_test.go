@@ -385,3 +385,29 @@ func TestARestartOnAFullDiskDuplicatesOnlyTheLastSync(t *testing.T) {
 		})
 	}
 }
+
+func TestEveryResendAfterAFailedSyncIsCountedAsUncertain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, faults, _, _, s := rig(t)
+		mustAppendLines(t, s, wab.Numbering{First: 1}, 2)
+		synctest.Wait()
+		faults.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: syscall.EIO})
+		r, err := s.AppendNumbered(wab.Numbering{Writer: scribe(0), First: 3}, 0, record.Durable,
+			line(0, 3), line(0, 4), line(0, 5))
+		if err != nil || r.Wait() == nil {
+			t.Fatalf("the append returned %v; want only its sync to fail", err)
+		}
+		advance(time.Second)
+
+		for number := uint64(3); number <= 6; number++ {
+			wasWritten := number <= 5
+			r := mustAppendLines(t, s, wab.Numbering{First: number, Resent: wasWritten}, 1)
+			if r.Uncertain != wasWritten {
+				t.Errorf("record %d: uncertain is %v, want %v", number, r.Uncertain, wasWritten)
+			}
+		}
+		if got := s.Stats().UncertainRecords; got != 3 {
+			t.Errorf("%d records are counted as uncertain, want 3", got)
+		}
+	})
+}

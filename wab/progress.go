@@ -62,7 +62,7 @@ func (s *Shard) replay(f *segmentFile) error {
 		return err
 	}
 	for _, e := range unproved {
-		s.log.shardOf(Writer{e.Key}).commit.doubtLocked(e.Key)
+		s.log.shardOf(Writer{e.Key}).commit.doubtLocked(e.Key, e.Number)
 	}
 	return f.failed
 }
