@@ -72,17 +72,47 @@ func TestMetricsAlwaysWaitForAThrottledOrDeniedRequest(t *testing.T) {
 					s.fail("order", "the request was overtaken")
 				}
 				s.locked(func() { s.e.records[1].bad = nil })
-				s.until(time.Hour, func() bool { return len(s.missing()) == 0 })
-				var arrived []int
-				for _, q := range s.requests() {
-					if q.accepted {
-						arrived = append(arrived, q.records...)
-					}
-				}
-				if want := []int{0, 1, 2, 3, 4}; !slices.Equal(arrived, want) {
-					s.fail("order", "the endpoint has %v, want %v", arrived, want)
-				}
+				s.wantArrivals(0, 1, 2, 3, 4)
 			})
 		})
+	}
+}
+
+// A store that starts up often answers 503 for minutes, and then fails once more in another way.
+func TestAnOutageDoesNotUseUpTheMinuteThatMetricsWait(t *testing.T) {
+	for _, outage := range []*simAnswer{&sim429, &sim503, &sim404, &simRefused} {
+		for _, length := range []time.Duration{90 * time.Second, 2 * time.Minute, 5 * time.Minute} {
+			t.Run(outage.name+","+length.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					s := startMetrics(t)
+					s.locked(func() { s.e.outage = &simReset })
+					s.push(0, "small", nil)
+					s.wait(time.Second)
+					s.push(0, "small", nil, nil)
+					s.locked(func() { s.e.outage = outage })
+					s.wait(length)
+					s.locked(func() { s.e.outage = &sim500 })
+					for before := len(s.requests()); len(s.requests()) == before; {
+						s.wait(10 * ms)
+					}
+					s.locked(func() { s.e.outage = nil })
+					s.wantArrivals(0, 1, 2)
+				})
+			})
+		}
+	}
+}
+
+// wantArrivals waits for all records, and checks the order in which the endpoint has accepted them.
+func (s *sim) wantArrivals(want ...int) {
+	s.until(time.Hour, func() bool { return len(s.missing()) == 0 })
+	var arrived []int
+	for _, q := range s.requests() {
+		if q.accepted {
+			arrived = append(arrived, q.records...)
+		}
+	}
+	if !slices.Equal(arrived, want) {
+		s.fail("order", "the endpoint has %v, want %v", arrived, want)
 	}
 }

@@ -88,7 +88,14 @@ type History struct {
 
 	// passedThrottled is set if a strike was for being throttled. Other strikes do not explain a 429 or a 503.
 	passedThrottled bool
+
+	// The time after a failure that the order excuses does not use up its patience.
+	excused      time.Duration
+	excusedSince time.Time // the start of the last failure if it was one of those
 }
+
+// unexcused returns for how long the records have been failing in ways that use up patience.
+func (h History) unexcused(now time.Time) time.Duration { return now.Sub(h.Since) - h.excused }
 
 // Part returns the history of a request with only some of the records.
 func (h History) Part() History {
@@ -239,6 +246,7 @@ func (j *Judge) Failed(f Failure) Verdict {
 	if !overtaken {
 		j.streak++
 	}
+	f.History = j.excuse(f)
 	v := Verdict{History: f.History}
 	if f.Unsent {
 		v.Lasting = f.Class == Denied
@@ -262,6 +270,23 @@ func (j *Judge) Failed(f Failure) Verdict {
 		v.Lasting = f.Class == Denied || rejectsAll
 	}
 	return v
+}
+
+// excuse returns f.History with the time for which a Series could not reach the endpoint, or was throttled or
+// denied. Otherwise a single error at the end of such an outage would let later records overtake.
+func (j *Judge) excuse(f Failure) History {
+	h := f.History
+	if j.order != Series {
+		return h
+	}
+	if !h.excusedSince.IsZero() && !h.Since.IsZero() {
+		h.excused += f.Start.Sub(h.excusedSince)
+	}
+	h.excusedSince = time.Time{}
+	if f.Unsent || j.order.Patience(f.Class) == Forever {
+		h.excusedSince = f.Start
+	}
+	return h
 }
 
 // after returns the history of the records after f.
@@ -292,8 +317,10 @@ func (j *Judge) known(f Failure) bool {
 
 func (j *Judge) pointsAtRecords(f Failure, h History) bool {
 	patience := j.order.Patience(f.Class)
-	if !f.Alone {
-		patience = Any.Patience(f.Class) // halves stay in order
+	failing := h.unexcused(f.End)
+	if !f.Alone { // halves stay in order
+		patience = Any.Patience(f.Class)
+		failing = f.End.Sub(h.Since)
 	}
 	switch {
 	case patience == Forever:
@@ -305,7 +332,7 @@ func (j *Judge) pointsAtRecords(f Failure, h History) bool {
 	case f.Class == Throttled && !h.passedThrottled:
 		return false
 	}
-	return h.strikes > j.byChance(f.Class) && f.End.Sub(h.Since) >= patience
+	return h.strikes > j.byChance(f.Class) && failing >= patience
 }
 
 // credit returns how many more failures like f may be blamed on records.

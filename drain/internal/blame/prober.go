@@ -77,7 +77,7 @@ func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
 		p.turns = probeTurns
 	}
 	patience := j.order.Patience(f.Class)
-	longEnough := failing >= patience || j.known(f) && patience != Forever
+	longEnough := v.History.unexcused(f.End) >= patience || j.known(f) && patience != Forever
 	mayOvertake := longEnough && !f.End.Before(p.notBefore)
 	switch {
 	case !mayOvertake && (f.Alone || j.order == Any):
