@@ -54,14 +54,27 @@ type proxy struct {
 	changed event.Signal // fires when a route connects
 }
 
-// route is a link to a queue's owner. It lasts until the link is lost or ownership changes.
-type route struct {
+// ownerLink is a link to a queue's owner. It lasts until it is lost or another node becomes the owner.
+type ownerLink struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	url    string
-	term   uint64
 	peer   *weida.Peer
-	moved  bool // guarded by Node.mu; the owner no longer accepts messages
+}
+
+// route is the use of an ownerLink during one term. A change to the queue begins a new term.
+type route struct {
+	*ownerLink
+	term    uint64
+	termCtx context.Context // canceled when the term or the link ends
+	endTerm context.CancelFunc
+	moved   bool // guarded by Node.mu; the owner no longer accepts messages
+}
+
+func newRoute(link *ownerLink, term uint64) *route {
+	r := &route{ownerLink: link, term: term}
+	r.termCtx, r.endTerm = context.WithCancel(link.ctx)
+	return r
 }
 
 // updateProxies starts proxies for new queues, updates existing ones, and stops those of deleted
@@ -151,14 +164,22 @@ func (e *proxy) updateRoute(ctx context.Context) {
 		if r.url == url && r.term == status.Term && (r.moved || r.ctx.Err() == nil) {
 			return
 		}
+		if r.url == url && r.ctx.Err() == nil {
+			// The status arrives late, so the link may already carry messages for the new term.
+			r.endTerm()
+			e.route = newRoute(r.ownerLink, status.Term)
+			e.changed.Broadcast()
+			return
+		}
 		r.cancel()
 		e.route = nil
 	}
 	if url == "" {
 		return
 	}
-	r := &route{url: url, term: status.Term, peer: n.runtime.Peer(n.clientTLS())}
-	r.ctx, r.cancel = context.WithCancel(ctx)
+	link := &ownerLink{url: url, peer: n.runtime.Peer(n.clientTLS())}
+	link.ctx, link.cancel = context.WithCancel(ctx)
+	r := newRoute(link, status.Term)
 	e.route = r
 	n.work.Go(func() { e.connect(r) })
 }

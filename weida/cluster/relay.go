@@ -156,7 +156,7 @@ func (r *relay) session(consuming context.Context, to *route) error {
 	// The link outlives the consumer, so that the consumer's last reports reach the owner.
 	link, unlink := context.WithCancel(context.WithoutCancel(consuming))
 	defer unlink()
-	defer context.AfterFunc(to.ctx, unlink)()
+	defer context.AfterFunc(to.termCtx, unlink)()
 	ctx, cancel := context.WithCancel(consuming)
 	defer cancel()
 	defer context.AfterFunc(link, cancel)()
