@@ -303,6 +303,8 @@ func (e *proxy) exchange(ctx context.Context, in *weida.IncomingRequest) error {
 	if err != nil {
 		return err
 	}
+	// This must be decided here: forward reads a longer body to its end too, but does not keep it.
+	canResend := body.ended
 	for {
 		r, err := e.waitForOwner(ctx)
 		if err != nil {
@@ -316,7 +318,7 @@ func (e *proxy) exchange(ctx context.Context, in *weida.IncomingRequest) error {
 		case !errors.Is(err, errNotSent):
 			return err
 		}
-		if !body.ended {
+		if !canResend {
 			return in.Refuse(weida.CodeRejected, err.Error())
 		}
 	}
