@@ -55,7 +55,7 @@ func (c *duplicateCounter) AppendNumbered(n wab.Numbering, from record.Source, d
 }
 
 // writerOf returns the name under which the log remembers a request. It is a hash of what makes two
-// requests the same: see docs/sources.md, "Repeated requests".
+// requests the same: see docs/sources.md, "Deduplication".
 func (s *Source) writerOf(r *http.Request, digest string) wab.Writer {
 	// The suffix keeps earlierWriter from mistaking this name for one that covers fewer headers.
 	return s.hashRequest(r, s.identifies, digest+" all headers")

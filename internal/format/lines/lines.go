@@ -1,5 +1,5 @@
 // Package lines splits text into lines, by the same rules for followed files, weir push and the HTTP
-// source. docs/files.md, "Lines of text", states them.
+// source. docs/files.md, "Line splitting and encodings", states them.
 package lines
 
 import (

@@ -1,5 +1,5 @@
 // Package positions writes and reads the header that names the records of a batch by their places in
-// the log. docs/sinks/http.md, "Recognizing repeats", specifies it.
+// the log. docs/sinks/http.md, "Deduplication", specifies it.
 package positions
 
 import (
