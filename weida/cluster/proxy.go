@@ -26,6 +26,9 @@ const (
 	ownerWait = 2 * time.Second
 	// dialTimeout bounds one attempt to reach an owner.
 	dialTimeout = 2 * time.Second
+	// reportGrace is how long reports are still awaited after a term. Some never come, because an owner
+	// refuses messages without a report while it restarts the queue.
+	reportGrace = 3 * time.Second
 )
 
 var (
@@ -65,15 +68,19 @@ type ownerLink struct {
 // route is the use of an ownerLink during one term. A change to the queue begins a new term.
 type route struct {
 	*ownerLink
-	term    uint64
-	termCtx context.Context // canceled when the term or the link ends
-	endTerm context.CancelFunc
-	moved   bool // guarded by Node.mu; the owner no longer accepts messages
+	term      uint64
+	termCtx   context.Context // canceled when the term or the link ends
+	endTerm   context.CancelFunc
+	reportCtx context.Context // canceled reportGrace after the term, or with the link
+	moved     bool            // guarded by Node.mu; the owner no longer accepts messages
 }
 
 func newRoute(link *ownerLink, term uint64) *route {
 	r := &route{ownerLink: link, term: term}
 	r.termCtx, r.endTerm = context.WithCancel(link.ctx)
+	var endReports context.CancelFunc
+	r.reportCtx, endReports = context.WithCancel(link.ctx)
+	context.AfterFunc(r.termCtx, func() { time.AfterFunc(reportGrace, endReports) })
 	return r
 }
 
@@ -452,7 +459,7 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 		close(opened)
 		if err == nil {
 			defer context.AfterFunc(r.ctx, out.Cancel)()
-			err = forwardOneWay(ctx, out, head, body, in.Reporter())
+			err = forwardOneWay(r.reportCtx, out, head, body, in.Reporter())
 		}
 		if err != nil {
 			e.node.opts.Log.Debug("a message was not forwarded", "queue", e.path, "error", err)

@@ -13,6 +13,16 @@ import (
 	"github.com/weir-agent/weir/weida/broker"
 )
 
+// ownerStats returns the statistics of the queue /q, which are zero while it has no owner.
+func ownerStats(nodes []*Node) broker.QueueStats {
+	for _, n := range nodes {
+		if s, owns := n.Stats("/q"); owns {
+			return s
+		}
+	}
+	return broker.QueueStats{}
+}
+
 // sendLong sends a message that is longer than a proxy buffers, and calls meanwhile when the owner has begun to
 // read it. It checks that the queue has the whole message if it was confirmed, and none of it otherwise.
 func sendLong(t *testing.T, meanwhile func(context.Context, *proxy)) (outcome error) {
@@ -20,19 +30,11 @@ func sendLong(t *testing.T, meanwhile func(context.Context, *proxy)) (outcome er
 	nodes, producer := startQueue(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	stats := func() broker.QueueStats {
-		for _, n := range nodes {
-			if s, owns := n.Stats("/q"); owns {
-				return s
-			}
-		}
-		return broker.QueueStats{}
-	}
 	launchtest.Until(t, "the queue to accept a message", func() bool {
 		confirm, err := producer.Request(ctx, weida.Meta{}, nil)
 		return err == nil && confirm.Close() == nil
 	})
-	launchtest.Until(t, "the end of its admission", func() bool { return stats().Admitting == 0 })
+	launchtest.Until(t, "the end of its admission", func() bool { return ownerStats(nodes).Admitting == 0 })
 
 	const size = headBytes + 100
 	out, reply, err := producer.Open(ctx, weida.Meta{})
@@ -44,7 +46,7 @@ func sendLong(t *testing.T, meanwhile func(context.Context, *proxy)) (outcome er
 	if _, err := out.Write(make([]byte, size)); err != nil {
 		t.Fatal(err)
 	}
-	launchtest.Until(t, "the owner to read the message", func() bool { return stats().Admitting == 1 })
+	launchtest.Until(t, "the owner to read the message", func() bool { return ownerStats(nodes).Admitting == 1 })
 	meanwhile(ctx, nodes[0].proxies["/q"])
 	_, _ = out.Finish() // if it fails, the reply has the reason
 	_, outcome = reply.Recv()
@@ -53,7 +55,7 @@ func sendLong(t *testing.T, meanwhile func(context.Context, *proxy)) (outcome er
 	if outcome != nil {
 		want = 0
 	}
-	if got := stats().AdmittedBytes; got != want {
+	if got := ownerStats(nodes).AdmittedBytes; got != want {
 		t.Errorf("the outcome is %v, and the queue has %d bytes; want %d", outcome, got, want)
 	}
 	return outcome
@@ -94,5 +96,47 @@ func TestClusterRefusesALongMessageWhoseOwnerIsLost(t *testing.T) {
 	})
 	if !errors.Is(err, weida.ErrRejected) {
 		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+// While a queue restarts, its owner refuses one-way messages without any report. The proxy must not wait for ever.
+func TestClusterEndsTheReportsOfAnEarlierTerm(t *testing.T) {
+	t.Parallel()
+	nodes, _ := startQueue(t, 3)
+	n := nodes[0]
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	// The status names this node as the owner, but no queue has the path.
+	e := &proxy{node: n, path: "/restarting", forwarding: make(chan struct{}, 1), publish: orAllowAll(nil), wanted: true}
+	beginTerm := func(term uint64) {
+		check(n.putStatus(ctx, queueID(e.path), Status{Phase: Ready, Owner: n.opts.Node, Term: term}))
+		launchtest.Until(t, "the status", func() bool {
+			_, registered := n.member(n.opts.Node)
+			return registered && n.Status(e.path).Term == term
+		})
+		e.updateRoute(ctx)
+	}
+	beginTerm(1)
+	front, err := n.inner.Puller("/front")
+	check(err)
+	producer := n.runtime.Pusher(weida.ClientTLS{})
+	check(producer.Connect(ctx, n.address(Member{Name: n.opts.Node}, "/front")))
+	out, err := producer.Open(ctx, weida.Meta{Report: weida.ReportOrder{Levels: []weida.Level{weida.LevelAccepted}}})
+	check(err)
+	_, err = out.Finish()
+	check(err)
+	in, err := front.Recv(ctx)
+	check(err)
+	e.handleOneWay(ctx, in)
+
+	beginTerm(2)
+	if err := out.Cursors().Changed(ctx); !errors.Is(err, weida.ErrReportEnded) || ctx.Err() != nil {
+		t.Errorf("got %v, want the end of the report before the test's deadline", err)
 	}
 }
