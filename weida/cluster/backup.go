@@ -154,6 +154,9 @@ func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 	err = n.restoreRecords(ctx, q, r)
 	if err == nil {
 		err = n.add(ctx, q)
+		if errors.Is(err, errUnavailable) { // the queue may be serving from this log already, so it must stay
+			return fmt.Errorf("queue %s may or may not have been restored; check weida queue list: %w", spec.Path, err)
+		}
 	}
 	if err == nil {
 		return nil

@@ -203,7 +203,10 @@ func (n *Node) Create(ctx context.Context, spec Spec) error {
 func (n *Node) add(ctx context.Context, q Queue) error {
 	survey := n.engine.Survey(ctx)
 	return n.commit(ctx, queuePrefix+queueID(q.Spec.Path), func() (any, error) {
-		if now := n.queue(q.Spec.Path); now != nil && now.Stream != q.Stream {
+		if now := n.queue(q.Spec.Path); now != nil {
+			if now.Stream == q.Stream { // only the reply to the last attempt was lost
+				return now, nil
+			}
 			return nil, fmt.Errorf("queue %s: %w", q.Spec.Path, ErrExists)
 		}
 		if len(n.Queues()) >= maxQueues {
@@ -294,6 +297,9 @@ func (n *Node) update(ctx context.Context, path string, change func(*Queue) erro
 		return &q, change(&q)
 	})
 }
+
+// errUnavailable means that the cluster gave no usable answer. A change may still have been committed.
+var errUnavailable = errors.New("the cluster is unavailable")
 
 // commitTimeout limits a commit, including the wait for this node to catch up.
 const commitTimeout = 10 * time.Second
@@ -418,7 +424,7 @@ func unavailable(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("the cluster is unavailable: %w (are more than half of the nodes up and connected?)", err)
+	return fmt.Errorf("%w: %w (are more than half of the nodes up and connected?)", errUnavailable, err)
 }
 
 // encode returns a resource as JSON, which cannot fail.
