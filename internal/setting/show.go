@@ -139,10 +139,11 @@ func (s *Set) writeRules(b *strings.Builder) {
 	wrap(b, "", "", intro)
 	b.WriteString("\n")
 	wrap(b, "", "", "The file is TOML. The commands `config init`, `config check` and `config show` write, check and "+
-		"print it. Flags override variables, which override the file. A key that is shown without a default is an "+
+		"print it. Flags override environment variables, which override the file. "+
+		"A key that is shown without a default is an "+
 		"empty string. Write sizes like `64MiB` or `1.5GB`, and durations like `200ms`, `1h30m` or `7d`. An "+
 		"unknown key is an error. A key that the rest of the file leaves without effect gets a warning. The "+
-		"variables that Kubernetes sets for a Service are ignored.")
+		"environment variables that Kubernetes sets for a Service are ignored.")
 	b.WriteString("\n")
 	wrap(b, "", "", fmt.Sprintf("A file may have up to 1 MiB, %d lines, and %d keys and tables, nested up to %d "+
 		"deep. Up to %d keys may be in one `[[table]]`, or outside all of those.",
