@@ -180,7 +180,8 @@ func (o *sendCmd) sendRequest(gone *linkStatus, r *weida.Requester, meta weida.M
 		if err == nil {
 			_, err = io.Copy(io.Discard, reply)
 		}
-		retry := errors.Is(err, weida.ErrConnectionLost) || o.repeat && errors.Is(err, weida.ErrIndeterminate)
+		linkLost := errors.Is(err, weida.ErrConnectionLost) || errors.Is(err, weida.ErrIndeterminate)
+		retry := linkLost && (o.repeat || weida.IsDefinite(err))
 		if !retry || ctx.Err() != nil || gone.gaveUp() {
 			return err
 		}

@@ -36,6 +36,7 @@ type tally struct {
 	watched    []sentMessage // at most maxUnreported, oldest first
 	reported   int
 	unreported int  // no longer watched
+	refused    bool // the receiver has ended a report without Accepted
 	silent     bool // a report has timed out
 }
 
@@ -85,16 +86,21 @@ func (t *tally) report() {
 		t.silent = err != nil && !errors.Is(err, weida.ErrReportEnded)
 	}
 	t.watched = t.watched[1:]
+	finished := m.cursors.Finished() // read first: a report may still be arriving
 	if m.accepted() {
 		t.reported++
 	} else {
 		t.unreported++
+		t.refused = t.refused || finished
 	}
 	_ = m.cursors.Close() // it always returns nil
 }
 
+// peerReports reports whether the peer has accepted or refused any message.
+func (t *tally) peerReports() bool { return t.reported > 0 || t.refused }
+
 // reports waits for the outstanding reports, until one times out. It fails if any outcome is
-// unknown, or if the peer reported some messages but not all.
+// unknown, or if a peer that sends reports did not accept every message.
 func (t *tally) reports() error {
 	for len(t.watched) > 0 {
 		t.report()
@@ -103,7 +109,7 @@ func (t *tally) reports() error {
 	if t.unknown > 0 {
 		unknown = fmt.Errorf("%d messages may or may not have arrived: the link was lost", t.unknown)
 	}
-	if t.reported > 0 && t.unreported > 0 {
+	if t.peerReports() && t.unreported > 0 {
 		unreported = fmt.Errorf("the receiver did not report %d messages as accepted", t.unreported)
 	}
 	return errors.Join(unknown, unreported)
@@ -118,7 +124,7 @@ func (t *tally) failed() error {
 // String returns the summary printed at exit.
 func (t *tally) String() string {
 	s := fmt.Sprintf("%d of %d messages arrived", t.arrived, t.begun)
-	if t.reported > 0 {
+	if t.peerReports() {
 		s += fmt.Sprintf(", %d were accepted", t.reported)
 	} else if t.unreported > 0 {
 		s += "; the receiver did not report whether it accepted them"
