@@ -23,6 +23,8 @@ const (
 	ackWait = 6 * time.Second
 	// exceedsMaximum is JetStream's error code for a message above the stream's size limit.
 	exceedsMaximum = 10054
+	// noLeader is JetStream's error code for a cluster or stream that is temporarily unavailable.
+	noLeader = 10008
 )
 
 type natsRemote struct {
@@ -30,7 +32,7 @@ type natsRemote struct {
 	socket        foreign.Socket
 	conn          *nats.Conn
 	js            jetstream.JetStream
-	// writeOnly is set once a read has timed out, which is how a server denies it. Each try would take as long.
+	// writeOnly is set once the server has denied a read. Each further try would wait for its timeout.
 	writeOnly atomic.Bool
 }
 
@@ -66,7 +68,10 @@ func openNATS(a *foreign.Address, socket foreign.Socket, name string) (Remote, e
 // producers apart, but a stream does not.
 func (r *natsRemote) Send(ctx context.Context, m *Message) error {
 	ack, err := r.publish(ctx, m)
-	if err != nil || !ack.Duplicate || !r.differs(ctx, ack, m) {
+	if err != nil || !ack.Duplicate {
+		return err
+	}
+	if differs, err := r.differs(ctx, ack, m); err != nil || !differs {
 		return err
 	}
 	renamed := *m
@@ -75,21 +80,33 @@ func (r *natsRemote) Send(ctx context.Context, m *Message) error {
 	return err
 }
 
-// differs reports whether the stream has another body than m's at the acknowledged position. If that message is
+// differs reports whether the stream may have another body than m's at the acknowledged position. If that message is
 // consumed or may not be read, the stream's verdict stands: nearly all duplicates are this connector's resends.
-func (r *natsRemote) differs(ctx context.Context, ack *jetstream.PubAck, m *Message) bool {
+// It returns only errors known to be temporary, since a permanent one would block the queue.
+func (r *natsRemote) differs(ctx context.Context, ack *jetstream.PubAck, m *Message) (bool, error) {
 	if r.writeOnly.Load() {
-		return false
+		return false, nil
 	}
 	var stored *jetstream.RawStreamMsg
 	stream, err := r.js.Stream(ctx, ack.Stream)
 	if err == nil {
 		stored, err = stream.GetMsg(ctx, ack.Sequence)
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
+	answer, answered := errors.AsType[*jetstream.APIError](err)
+	timedOut := errors.Is(err, context.DeadlineExceeded)
+	switch {
+	case err == nil:
+		return !bytes.Equal(stored.Data, m.Body), nil
+	case timedOut && errors.Is(r.conn.LastError(), nats.ErrPermissionViolation):
 		r.writeOnly.Store(true)
+	case ctx.Err() != nil, !r.conn.IsConnected():
+		return false, err
+	case answered && answer.ErrorCode == noLeader:
+		return false, fmt.Errorf("%w for %s: %w", foreign.ErrBusy, r.subject, err)
+	case timedOut: // the silence may or may not last, and a duplicate is better than a loss
+		return true, nil
 	}
-	return err == nil && !bytes.Equal(stored.Data, m.Body)
+	return false, nil
 }
 
 func (r *natsRemote) publish(ctx context.Context, m *Message) (*jetstream.PubAck, error) {
