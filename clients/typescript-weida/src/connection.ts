@@ -52,6 +52,10 @@ export class Connection {
   link: Link | undefined;
   /** The server's limit on headers. */
   maxHeaderBytes = MAX_HEADER_BYTES;
+  /** Further codes for this side's HELLO. */
+  capabilities: bigint[] = [];
+  /** The codes in the server's latest HELLO. */
+  theirCapabilities: readonly bigint[] = [];
   /** Why the last link or dial failed. */
   lost: WeidaError | undefined;
   /** Why there will be no further link. */
@@ -88,6 +92,13 @@ export class Connection {
     const link = await this.#dial(this.timeout);
     attach((this.link = link));
     void this.#maintain(link, attach);
+  }
+
+  /** Keeps dialling after start has failed with that error, unless it is permanent. */
+  retry(error: WeidaError, attach: (link: Link) => void): void {
+    this.lost = error;
+    if (!this.final) this.#tell(error);
+    void this.#maintain(undefined, attach);
   }
 
   async close(error = new WeidaError("closed", "the client is closed")): Promise<void> {
@@ -139,7 +150,7 @@ export class Connection {
   }
 
   async #greet(link: Link): Promise<void> {
-    link.send(encodeFrame(Kind.hello, HELLO));
+    link.send(encodeFrame(Kind.hello, { ...HELLO, capabilities: [BATCHES, ...this.capabilities] }));
     let code: number = Code.violation;
     try {
       const bytes = await link.read(await link.accept(), MAX_FRAME_BYTES).catch(() => undefined);
@@ -148,6 +159,7 @@ export class Connection {
       const [kind, header] = readFrame(new Reader(bytes));
       check(kind === Kind.hello, "no HELLO");
       const theirs = parseHeader(kind, header);
+      this.theirCapabilities = theirs.capabilities ?? [];
       code = Code.negotiation;
       this.maxHeaderBytes = Number(negotiate(HELLO, theirs).maxHeaderBytes);
     } catch (error) {
@@ -155,7 +167,7 @@ export class Connection {
     }
   }
 
-  async #maintain(first: Link, attach: (link: Link) => void): Promise<void> {
+  async #maintain(first: Link | undefined, attach: (link: Link) => void): Promise<void> {
     for (let link: Link | undefined = first, backoff = FIRST_BACKOFF; ; ) {
       if (link) {
         const since = Date.now();

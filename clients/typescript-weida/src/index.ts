@@ -4,13 +4,14 @@ import { WeidaError } from "./errors.js";
 import type { Socket } from "./link.js";
 import { connectWith } from "./requests.js";
 import { consumeWith, subscribeWith } from "./subscriptions.js";
-import type { Client, ConsumeOptions, Delivery, Message, Options, SubscribeOptions, Subscription } from "./types.js";
+import type { Client, ConsumeOptions, Delivery, Message, Options, RejectableDelivery } from "./types.js";
+import type { SubscribeOptions, Subscription } from "./types.js";
 import { openSession } from "./webtransport.js";
 
 export { WeidaError } from "./errors.js";
 export type { ErrorCode } from "./errors.js";
 export type { Client, Confirm, ConsumeOptions, Delivery, Message, Options, SendOptions } from "./types.js";
-export type { SubscribeOptions, Subscription } from "./types.js";
+export type { RejectableDelivery, SubscribeOptions, Subscription } from "./types.js";
 export { matches } from "./wire.js";
 
 const dial: Dial = async (url, pin, options, signal) => {
@@ -60,7 +61,16 @@ export function subscribe(address: string, options: SubscribeOptions = {}): Prom
   return subscribeWith(dial, address, options);
 }
 
-/** Consumes from a queue. Each message stays there until it is settled. */
-export function consume(address: string, options: ConsumeOptions = {}): Promise<Subscription<Delivery>> {
+/**
+ * Consumes from a queue. Each message stays there until it is settled. Of several addresses, it uses one at a time for
+ * each broker or cluster, and fails over to the others.
+ */
+export function consume(
+  address: string | readonly string[], options?: ConsumeOptions,
+): Promise<Subscription<RejectableDelivery>>;
+export function consume(address: string, options?: ConsumeOptions): Promise<Subscription<Delivery>>;
+export function consume(
+  address: string | readonly string[], options: ConsumeOptions = {},
+): Promise<Subscription<RejectableDelivery>> {
   return consumeWith(dial, address, options);
 }

@@ -141,6 +141,11 @@ export class Link {
     this.#queue(STREAMS, 1, MAX_STREAMS);
   }
 
+  /** The seconds since anything arrived. A server that responds keeps it at PING_AFTER or below. */
+  get quiet(): number {
+    return this.#quiet;
+  }
+
   /** Sends bytes on a new stream, as soon as the server allows. The reply to an exchange must be read or canceled. */
   send(bytes: Uint8Array, exchange = false): Stream {
     const s = new Stream();

@@ -77,4 +77,5 @@ const dial: Dial = (url, pin, { identity }, signal) =>
 
 export const connect: typeof api.connect = (address, options = {}) => connectWith(dial, address, options);
 export const subscribe: typeof api.subscribe = (address, options = {}) => subscribeWith(dial, address, options);
-export const consume: typeof api.consume = (address, options = {}) => consumeWith(dial, address, options);
+export const consume: typeof api.consume = (address: string | readonly string[], options: api.ConsumeOptions = {}) =>
+  consumeWith(dial, address, options);

@@ -2,13 +2,16 @@
 import { Reader, toHex, varint } from "./bytes.js";
 import { Connection, count, type Dial, encode, MAX_FRAME_BYTES } from "./connection.js";
 import { check, Code, Invalid, WeidaError } from "./errors.js";
-import { type Link, Reset } from "./link.js";
+import { type Link, Reset, Signal } from "./link.js";
 import { RECORD_ID, toMessage, tooLarge } from "./requests.js";
-import type { ConsumeOptions, Delivery, Message, SubscribeOptions, Subscription } from "./types.js";
+import { newGroup, Standbys } from "./standby.js";
+import type { ConsumeOptions, Message, RejectableDelivery, SubscribeOptions, Subscription } from "./types.js";
 import { encodeFrame, type Header, Kind, parseHeader, readBatch, readFrame } from "./wire.js";
 
 const PROCESSED = 5;
+const REJECTED = 0x77656905;
 const MAX_FILTERS = 256;
+const MAX_ADDRESSES = 64;
 /** The milliseconds for which a loop over a backlog may keep the event loop from running. */
 const MAX_BUSY = 5;
 
@@ -36,24 +39,82 @@ async function receive(c: Connection, link: Link): Promise<[Header, Uint8Array][
   return messages.map(([fields, payload]) => [parseHeader(Kind.data, fields), payload]);
 }
 
-/** Subscribes on a new link, and returns what makes the application's messages from that link's. */
-type Attach<T> = (link: Link) => (header: Header, payload: Uint8Array) => T;
+/** Makes the application's message from a link's. */
+type Make<T> = (header: Header, payload: Uint8Array) => T;
 
-/** Streams are read only when the application asks, so a slow one holds the server back. */
-async function open<T>(c: Connection, attach: Attach<T>): Promise<Subscription<T>> {
-  let current: [Link, ReturnType<Attach<T>>] | undefined;
-  await c.start((link) => (current = [link, attach(link)]));
+/** Subscribes on a new link. */
+type Attach<T> = (c: Connection, link: Link) => Make<T>;
+
+/** A link with a subscription. */
+interface Source<T> {
+  c: Connection;
+  link: Link;
+  make: Make<T>;
+}
+
+/** Resolves once one of the connections has a link, and fails if none gets one. The others keep dialling. */
+async function startAny(all: Connection[], attach: (c: Connection, link: Link) => void): Promise<void> {
+  const attempts = all.map((c) => {
+    const attachLink = (link: Link): void => (c.final ? link.close(c.final) : attach(c, link));
+    return c.start(attachLink).catch((error: WeidaError) => {
+      if (all.length > 1) c.retry(error, attachLink);
+      throw error;
+    });
+  });
+  await Promise.any(attempts).catch(async ({ errors }: { errors: WeidaError[] }) => {
+    await Promise.all(all.map((c) => c.close()));
+    throw errors.find((error) => error.code !== "unreachable") ?? errors[0];
+  });
+}
+
+/** Returns why no more messages will come, or undefined if some may. */
+function finalError(all: Connection[]): WeidaError | undefined {
+  const errors = all.flatMap((c) => c.final ?? []);
+  if (errors.length === all.length) return errors[0];
+  const connected = all.some((c) => !c.final && c.link && !c.link.error);
+  return connected ? undefined : errors.find((error) => error.code === "rejected");
+}
+
+/** Streams are read only when the application asks, so a slow one holds the servers back. */
+async function open<T>(all: Connection[], attach: Attach<T>): Promise<Subscription<T>> {
+  /** The sources that are not being read, and those whose read has ended. */
+  const idle: Source<T>[] = [];
+  const ready: [Source<T>, Promise<[Header, Uint8Array][]>][] = [];
+  const changed = new Signal();
+  const standbys = new Standbys((c, link) => {
+    idle.push({ c, link, make: attach(c, link) });
+    changed.fire();
+  });
+  await startAny(all, (c, link) => standbys.join(c, link));
+  for (const c of all) void forwardChanges(c, changed);
+
+  function startReading(source: Source<T>): void {
+    const reading = receive(source.c, source.link);
+    const done = (): void => {
+      ready.push([source, reading]);
+      changed.fire();
+    };
+    reading.then(done, done);
+  }
+
+  async function close(): Promise<void> {
+    await Promise.all(all.map((c) => c.close()));
+  }
 
   async function* messages(): AsyncGenerator<T> {
     let turned = performance.now();
+    let source: Source<T> | undefined;
     try {
-      while (!c.final) {
-        if (!current || current[0].error) {
-          await c.changed.next();
+      while (!finalError(all)) {
+        idle.splice(0).forEach(startReading);
+        const next = ready.shift();
+        if (!next) {
+          await changed.next();
           continue;
         }
-        const [link, make] = current;
-        const some = await receive(c, link).catch((error: unknown) => {
+        source = next[0];
+        const { c, link, make } = source;
+        const some = await next[1].catch((error: unknown) => {
           if (error instanceof Invalid) link.violated(error);
           else if (!(error instanceof Reset) && error !== link.error) throw error;
           return [];
@@ -68,17 +129,28 @@ async function open<T>(c: Connection, attach: Attach<T>): Promise<Subscription<T
           const takenBack = link.error && header.report_id !== undefined;
           if (!c.final && !takenBack) yield make(header, payload);
         }
+        if (!link.error) idle.push(source);
       }
-      if (c.final.code !== "closed") throw c.final;
+      source = undefined;
+      const final = finalError(all);
+      if (final && final.code !== "closed") throw final;
     } catch (error) {
-      c.closeCode = (): number => Code.none; // a message that is too large has failed
+      if (source) source.c.closeCode = (): number => Code.none; // a message that is too large has failed
       throw error;
     } finally {
-      await c.close();
+      await close();
     }
   }
   const iterator = messages();
-  return { [Symbol.asyncIterator]: () => iterator, close: () => c.close() };
+  return { [Symbol.asyncIterator]: () => iterator, close };
+}
+
+/** Fires to at each change of c, up to its end. */
+async function forwardChanges(c: Connection, to: Signal): Promise<void> {
+  while (!c.final) {
+    await c.changed.next();
+    to.fire();
+  }
 }
 
 export async function subscribeWith(dial: Dial, address: string, o: SubscribeOptions): Promise<Subscription<Message>> {
@@ -88,18 +160,29 @@ export async function subscribeWith(dial: Dial, address: string, o: SubscribeOpt
     throw new WeidaError("invalid", `filters must be an array of 1 to ${MAX_FILTERS} strings`);
   }
   const frames = filters.map((filter: string) => encode(Kind.subscribe, { endpoint: c.path, filter }));
-  return open(c, (link) => {
+  return open([c], (_, link) => {
     for (const frame of frames) link.send(frame);
     return toMessage;
   });
 }
 
-export async function consumeWith(dial: Dial, address: string, o: ConsumeOptions): Promise<Subscription<Delivery>> {
-  const c = new Connection(dial, address, o);
+export async function consumeWith(
+  dial: Dial, address: string | readonly string[], o: ConsumeOptions,
+): Promise<Subscription<RejectableDelivery>> {
+  const addresses = [...new Set(typeof address === "string" ? [address] : address)];
+  if (addresses.length === 0 || addresses.length > MAX_ADDRESSES) {
+    throw new WeidaError("invalid", `there are ${addresses.length} addresses; give 1 to ${MAX_ADDRESSES}`);
+  }
+  const all = addresses.map((one) => new Connection(dial, one, o));
   const prefetch = count("prefetch", o.prefetch ?? 64);
-  const subscription = { endpoint: c.path, filter: o.filter ?? "" };
-  const subscribe = encode(Kind.subscribe, subscription);
-  return open(c, (link) => {
+  const filter = o.filter ?? "";
+  const group = newGroup();
+  for (const c of all) {
+    c.capabilities = [group];
+    encode(Kind.subscribe, { endpoint: c.path, filter }); // an invalid filter fails before any dial
+  }
+  return open(all, (c, link) => {
+    const subscription = { endpoint: c.path, filter };
     // Credit is a total for the link, which each finished message raises by one.
     let [granted, allowed] = [0, prefetch];
     let timer: ReturnType<typeof setTimeout> | undefined;
@@ -111,9 +194,9 @@ export async function consumeWith(dial: Dial, address: string, o: ConsumeOptions
     // The code tells the queue whether a message was being worked on (docs/weida-protocol.md, "Attempts").
     let working = 0;
     c.closeCode = (): number => (working === 0 ? Code.canceled : Code.none);
-    link.send(subscribe);
+    link.send(encodeFrame(Kind.subscribe, subscription));
     grant();
-    return (header, payload): Delivery => {
+    return (header, payload): RejectableDelivery => {
       let { report_id } = header;
       working++;
       const finish = (records: number[]): void => {
@@ -131,6 +214,7 @@ export async function consumeWith(dial: Dial, address: string, o: ConsumeOptions
         attempt: Number(header.delivery_attempt ?? 1),
         settle: () => finish([PROCESSED, ...varint(payload.length)]),
         requeue: () => finish([]),
+        reject: () => finish([...varint(REJECTED), 0]),
       };
     };
   });

@@ -13,7 +13,7 @@ export interface Options {
   timeout?: number | undefined;
   /** The largest payload that is received. The default is 16 MiB. */
   maxBytes?: number | undefined;
-  /** Called with the reason when the connection is lost, and without one when it is back. */
+  /** Called with the reason when the connection to an address is lost, and without one when it is back. */
   onConnection?: ((lost: WeidaError | undefined) => void) | undefined;
 }
 
@@ -25,7 +25,7 @@ export interface SubscribeOptions extends Options {
 export interface ConsumeOptions extends Options {
   /** Which topics, as for a subscription. */
   filter?: string | undefined;
-  /** How many unsettled messages the queue may send. The default is 64. */
+  /** How many unsettled messages each broker or cluster may send. The default is 64. */
   prefetch?: number | undefined;
 }
 
@@ -55,6 +55,12 @@ export interface Delivery extends Message {
   settle(): void;
   /** Returns the message to the queue, as a failed attempt. */
   requeue(): void;
+}
+
+/** What `consume` yields. */
+export interface RejectableDelivery extends Delivery {
+  /** Moves the message to the dead-letter queue without further attempts. A queue that has none requeues it. */
+  reject(): void;
 }
 
 /** What a queue has done with a message: it has it in memory, on disk, or on several machines. */

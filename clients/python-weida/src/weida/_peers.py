@@ -56,6 +56,7 @@ class Peers:
         self.detach: Callable[[Session], None] = lambda session: None
         self.close_code: Callable[[Session], Code] = lambda session: Code.NO_ERROR
         self.ended: Callable[[WeidaError], None] = lambda error: None  # no connection will follow
+        self.capabilities: list[int] = []  # further codes for each HELLO
         self.paths: dict[Session, str] = {}  # the attached sessions that are still open
         self.changed = Signal()
         self._identity = identity
@@ -207,7 +208,9 @@ class Peers:
                 except OSError as e:
                     problem = str(e)
                     continue
-                attempts.append(Session(link, slot.trust, address.host, self._session_changed))
+                session = Session(link, slot.trust, address.host, self._session_changed)
+                session.capabilities = self.capabilities
+                attempts.append(session)
                 await self.changed.within(_STAGGER, settled)
                 if any(s.usable for s in attempts):
                     break

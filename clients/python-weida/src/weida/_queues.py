@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import enum
 import functools
 import itertools
 import os
@@ -29,9 +30,17 @@ from ._message import (
 )
 from ._peers import backoff
 from ._session import Rejected, Route, Session
+from ._standby import Standbys, new_group
 from ._waiting import Inbox
 
 DEFAULT_CREDIT = 64
+_REJECTED = 0x77656905  # the level that rejects a delivery
+
+
+class _Outcome(enum.Enum):
+    SETTLED = enum.auto()
+    REQUEUED = enum.auto()
+    REJECTED = enum.auto()
 
 
 class AsyncProducer(_Dialler):
@@ -91,12 +100,13 @@ class Delivery(Message):
     """A message from a queue, which keeps it until it is settled.
 
     id is the producer's record id, if any. An attempt above 1 marks a possible duplicate. Any thread
-    may call settle or requeue, and only the first call counts.
+    may call settle, requeue or reject, and only the first call counts.
     """
 
     id: bytes | None
     attempt: int
     _conclude: Callable[[bool], None] = field(repr=False, compare=False)
+    _reject: Callable[[], None] | None = field(default=None, repr=False, compare=False)
 
     def settle(self) -> None:
         """Tells the queue that the message is processed. If that gets lost, the message is delivered again."""
@@ -105,6 +115,13 @@ class Delivery(Message):
     def requeue(self) -> None:
         """Returns the message to the queue, where it waits for a while. That counts towards max_attempts."""
         self._conclude(False)
+
+    def reject(self) -> None:
+        """Moves the message to the dead-letter queue without further attempts. A queue that has none requeues it."""
+        if self._reject:
+            self._reject()
+        else:
+            self.requeue()
 
 
 class _Subscription:
@@ -127,15 +144,15 @@ class _Subscription:
         """Whether the application has concluded every delivery that it took."""
         return self._concluded == self._taken
 
-    def conclusion(self, header: _wire.Data, size: int) -> Callable[[bool], None]:
-        """Returns the function that settles or requeues a delivery."""
+    def conclusion(self, header: _wire.Data, size: int) -> Callable[[_Outcome], None]:
+        """Returns the function that settles, requeues or rejects a delivery."""
         self._taken += 1
         first = threading.Lock()
 
-        def conclude(processed: bool) -> None:
+        def conclude(outcome: _Outcome) -> None:
             if not first.acquire(blocking=False) or self.session.link.closure:
                 return
-            report = functools.partial(self._report, header, PROCESSED if processed else None, size)
+            report = functools.partial(self._report, header, outcome, size)
             if threading.get_ident() == self._thread:
                 report()
             else:
@@ -143,8 +160,11 @@ class _Subscription:
 
         return conclude
 
-    def _report(self, header: _wire.Data, level: int | None, size: int) -> None:
-        self.session.report(header, level, size)
+    def _report(self, header: _wire.Data, outcome: _Outcome, size: int) -> None:
+        if outcome is _Outcome.REJECTED and header.report_id is not None:  # no queue requests this level
+            self.session.send(_wire.encode(_wire.Cursor(header.report_id)) + _wire.encode_record(_REJECTED, 0))
+        else:
+            self.session.report(header, PROCESSED if outcome is _Outcome.SETTLED else None, size)
         self._concluded += 1
         self._grant()
 
@@ -170,7 +190,7 @@ class AsyncConsumer(_Dialler):
         connect_timeout: float | None = DEFAULT_TIMEOUT,
         max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES,
     ) -> None:
-        """credit limits the messages from each address that are neither settled nor requeued."""
+        """credit limits the unanswered messages from each broker or cluster."""
         super().__init__(
             address,
             identity=identity,
@@ -180,7 +200,9 @@ class AsyncConsumer(_Dialler):
         )
         self._filter, self._credit = check_filter(filter), check_positive("credit", credit)
         self._inbox: Inbox[tuple[_Subscription, Arrival] | RefusedError] = Inbox()
-        self._peers.attach, self._peers.detach, self._peers.ended = self._attach, self._detach, self._inbox.end
+        self._standbys = Standbys(self._subscribe)
+        self._peers.capabilities = [new_group()]
+        self._peers.attach, self._peers.detach, self._peers.ended = self._standbys.join, self._detach, self._inbox.end
         self._peers.close_code = self._close_code
         self._subscriptions: dict[Session, _Subscription] = {}
 
@@ -189,7 +211,7 @@ class AsyncConsumer(_Dialler):
         subscription = self._subscriptions.get(session)
         return _wire.Code.CANCELED if subscription and subscription.idle else _wire.Code.NO_ERROR
 
-    def _attach(self, session: Session, path: str) -> None:
+    def _subscribe(self, session: Session, path: str) -> None:
         subscription = _Subscription(session, path, self._filter, self._credit)
         self._subscriptions[session] = subscription
 
@@ -213,7 +235,10 @@ class AsyncConsumer(_Dialler):
             elif isinstance(item, tuple):
                 self._inbox.items.append(item)
         why = session.link.closure
-        if why and why.code == _wire.Code.REJECTED and not self._peers.usable():
+        same_queue = self._standbys.beside(session)
+        has_other_queue = any(other not in same_queue for other in self._peers.usable())
+        self._standbys.leave(session)
+        if why and why.code == _wire.Code.REJECTED and not has_other_queue:
             self._inbox.put(RefusedError(explain("the queue refused the subscription", why.reason)))
 
     async def recv(self, timeout: float | None = None) -> Delivery:
@@ -233,7 +258,7 @@ class AsyncConsumer(_Dialler):
         header, conclude = arrival.header, subscription.conclusion(arrival.header, len(arrival.body or b""))
         arrival.release()
         if arrival.body is None:
-            conclude(False)
+            conclude(_Outcome.REQUEUED)
             raise WeidaError(f"a message is larger than max_message_bytes, {self._max_bytes}, and stays in the queue")
         return Delivery(
             arrival.body,
@@ -242,7 +267,8 @@ class AsyncConsumer(_Dialler):
             subscription.session.peer,
             id=header.extensions.get(_wire.RECORD_ID),
             attempt=header.delivery_attempt or 1,
-            _conclude=conclude,
+            _conclude=lambda processed: conclude(_Outcome.SETTLED if processed else _Outcome.REQUEUED),
+            _reject=lambda: conclude(_Outcome.REJECTED),
         )
 
     def __aiter__(self) -> Self:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from cryptography import x509
 
@@ -99,6 +99,7 @@ class Session:
         self.link = link
         self.routes: Mapping[str, Route | None] = {}  # None is a publisher's path
         self.admit: Callable[[], bool] = lambda: True  # called after the handshake; closes the link if it says no
+        self.capabilities: list[int] = []  # further codes for this side's HELLO
         self.peer: str | None = None
         self.untrusted: UntrustedError | None = None
         self.theirs: _wire.Hello | None = None  # set once the negotiation has succeeded
@@ -275,7 +276,7 @@ class Session:
         self.peer = fingerprint_of(chain[0].public_key()) if chain else None
         if not self.admit():
             return
-        self.send(_wire.encode(_HELLO))
+        self.send(_wire.encode(replace(_HELLO, capabilities=_HELLO.capabilities + self.capabilities)))
         self._hello_timer = asyncio.get_running_loop().call_later(
             max(_HELLO_TIMEOUT, 10 * self.link.rtt), self.link.close, Code.NEGOTIATION_FAILED, NO_HELLO
         )
