@@ -91,6 +91,7 @@ func (s *Source) bind(l *listing, st *stream, c *candidate, verified bool) {
 	if !changed {
 		return
 	}
+	st.readToEnd = false
 	hadText := st.Head.Len > 0
 	if !verified {
 		st.watched = false
@@ -151,6 +152,9 @@ func (s *Source) miss(l *listing, p placement) {
 	case hidden:
 		st.watched = false
 	case p.rival != nil: // all its text is read again
+		if st.Held != nil && len(st.Held.Earlier) > 0 { // but not what it has taken over
+			s.lose(st, Loss{Path: st.Path, Bytes: st.Held.bytes()})
+		}
 		s.forgotten[st] = true
 	case absence >= s.patience(l, st):
 		s.giveUp(st)
@@ -174,7 +178,7 @@ func (s *Source) patience(l *listing, st *stream) time.Duration {
 // giveUp ends a stream whose file is gone.
 func (s *Source) giveUp(st *stream) {
 	if st.mayHaveUnread() {
-		s.lose(st, Loss{Path: st.Path, Offset: st.Offset, Bytes: st.unread()})
+		s.lose(st, Loss{Path: st.Path, Offset: st.storedEnd(), Bytes: st.unread()})
 	}
 	mayReturn := !st.seen && !st.Truncated && st.State <= draining
 	if mayReturn {
@@ -244,7 +248,7 @@ func (s *Source) endScan(l *listing) {
 		s.failed(l.failed[path])
 		l.problems = append(l.problems, l.failed[path].Error())
 	}
-	s.setProblems(l.problems)
+	s.setProblems(l.problems, len(l.failed))
 	s.watch(l)
 	s.save()
 }

@@ -35,6 +35,16 @@ func parseContainerLine(line []byte) entry {
 	return entry{text: fields[3], partial: tag == "P", time: string(fields[0]), output: string(fields[1])}
 }
 
+// endsLinesWithCRLF reports whether the first line in text that ends a message has that ending.
+func endsLinesWithCRLF(text []byte) bool {
+	for line := range bytes.Lines(text) {
+		if !parseContainerLine(line).partial {
+			return bytes.HasSuffix(line, []byte("\r\n"))
+		}
+	}
+	return false
+}
+
 // container is what the path of a log says about its container.
 type container struct {
 	Namespace string `json:"namespace,omitempty"`

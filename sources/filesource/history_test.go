@@ -80,6 +80,8 @@ type world struct {
 	// scripted means that weir runs only when a test says so.
 	scripted bool
 	text     textKind
+	// keepsOpen means that the writer has its file open between lines too.
+	keepsOpen bool
 
 	// The rotator's settings:
 	byCopy, dated, create bool
@@ -177,7 +179,7 @@ func (w *world) holdOpen() {
 		w.must(w.writer.Close())
 		w.writer = nil
 	}
-	if w.rest != "" {
+	if w.rest != "" || w.keepsOpen {
 		var err error
 		w.writer, err = os.OpenFile(w.at(w.current.name), os.O_WRONLY, 0)
 		w.must(err)
@@ -308,7 +310,9 @@ func (w *world) rotate() {
 		g.name = to
 	} else {
 		w.move(g, to)
-		w.write(w.rng.IntN(2)) // the writer has not reopened its file yet
+		if late := w.rng.IntN(2); !w.set.Container { // the writer has not reopened its file yet
+			w.write(late)
+		}
 	}
 	if w.current = nil; w.create || w.byCopy {
 		w.write(0)
@@ -474,6 +478,7 @@ func hasBirthTimes(t *testing.T, dir string) bool {
 }
 
 func TestHistories(t *testing.T) {
+	t.Run("container", testContainerHistories)
 	var stored, lost, again, rotations, losses, rereads int
 	count := cmp.Or(*histories, testtier.Size(testtier.Fewer(12, 25), 200))
 	seeds := []uint64{3, 48, 59, 83, 92, 96, 112, 117, 355, 701, 2118, 2531, 3069, 3331, 10194, 22002} // these have failed

@@ -97,7 +97,8 @@ type Observer struct {
 	Gone func(path string, offset int64)
 	// Reread is called when a file is read from its beginning although some of its text may be stored already.
 	Reread func(name string)
-	// Cut is called when a line was stored unfinished, although its rest may still come.
+	// Cut is called when a line was stored unfinished, although its rest may still come, and for each split of a
+	// record that exceeds 1 MiB.
 	Cut func(path string)
 	// Problem is called for each new entry of Stats.Problems.
 	Problem func(text string)

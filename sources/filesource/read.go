@@ -26,14 +26,14 @@ const (
 type attempt struct {
 	stream        *stream
 	before, after position
-	cut           bool // its last line is unfinished
+	cuts          int // see chunk
 	wait          func() error
 }
 
 // chunk is the result of one read.
 type chunk struct {
 	records [][]byte
-	cut     bool // the last one is an unfinished line
+	cuts    int  // how many of them continue in a later record
 	more    bool // there is more to read at once
 }
 
@@ -43,13 +43,19 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 	var attempts []attempt
 	s.appended = false
 	behind := map[string]bool{} // followed names whose older text comes first
+	waits := s.passOnHeld()
 	due := s.dueStreams(now)
 	for _, st := range due {
 		if st.open == nil && !s.reopen(st) { // even if nothing can be stored, so that it survives its removal
 			continue
 		}
-		more := true
-		if err == nil && ctx.Err() == nil && !behind[st.Real] {
+		more := waits[st] == mayRead
+		if waits[st] == isEmpty {
+			st.end = 0
+			st.last.done = st.last.begun
+		}
+		busy = busy || waits[st] == awaitsRead
+		if more && err == nil && ctx.Err() == nil && !behind[st.Real] {
 			var made []attempt
 			made, more, err = s.readStream(st, now)
 			attempts = append(attempts, made...)
@@ -68,11 +74,12 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 	}
 	err = cmp.Or(s.awaitAcks(attempts), err)
 	for _, st := range due {
-		if !behind[st.Real] && st.Offset == st.end {
+		awaitsPredecessor := waits[st] == awaitsRead || waits[st] == awaitsLater
+		if !behind[st.Real] && !awaitsPredecessor && st.Offset == st.end && st.Held == nil {
 			s.rest(st, now)
 		}
 	}
-	return len(behind) > 0 && err == nil, err
+	return (busy || len(behind) > 0) && err == nil, err
 }
 
 // adaptReadLimit shortens the reads while the log has no room for one, because a small log may never have.
@@ -89,13 +96,15 @@ func (s *Source) adaptReadLimit(refusal error) {
 func (s *Source) dueStreams(now time.Time) (due []*stream) {
 	for st := range s.active {
 		awaitsScan := st.Truncated || st.suspect
-		if !awaitsScan && !now.Before(st.nextRead) {
+		if !awaitsScan && !st.last.done && !now.Before(st.nextRead) {
 			due = append(due, st)
 		}
 	}
-	slices.SortFunc(due, func(a, b *stream) int { return a.age - b.age })
+	slices.SortFunc(due, byAge)
 	return due
 }
+
+func byAge(a, b *stream) int { return a.age - b.age }
 
 // readStream appends the next records of st to the log. more means that it has further ones.
 func (s *Source) readStream(st *stream, now time.Time) (attempts []attempt, more bool, err error) {
@@ -105,7 +114,7 @@ func (s *Source) readStream(st *stream, now time.Time) (attempts []attempt, more
 		if len(next.records) > 0 {
 			st.number += uint64(len(next.records))
 			a.after = st.position
-			a.cut = next.cut
+			a.cuts = next.cuts
 			a.wait, err = s.store.append(st, next.records, len(attempts) == 0)
 			if err != nil {
 				s.undo(a)
@@ -113,7 +122,7 @@ func (s *Source) readStream(st *stream, now time.Time) (attempts []attempt, more
 			}
 			attempts = append(attempts, a)
 		}
-		if !next.more {
+		if !next.more || st.last.done {
 			// Many files may end with an unfinished line for hours. They are not read in every round.
 			st.nextRead = now.Add(s.set.interval)
 			return attempts, false, nil
@@ -147,6 +156,9 @@ func (s *Source) undo(a attempt) {
 	st.Offset, st.Tail, st.Digest = a.before.Offset, a.before.Tail, a.before.Digest
 	st.number = a.before.number
 	st.State = a.before.State
+	st.Held = a.before.Held
+	st.readToEnd = false
+	st.last.done = false
 	if a.after.Offset > st.GlimpseEnd {
 		st.GlimpseEnd, st.Glimpse = a.after.Offset, a.after.Tail
 	}
@@ -157,11 +169,11 @@ func (s *Source) undo(a attempt) {
 }
 
 func (s *Source) acked(a attempt) {
-	if a.cut {
+	for range a.cuts {
 		s.countCut(a.after.Path)
 	}
 	if stored := s.set.Observer.Stored; stored != nil {
-		stored(a.after.Path, a.after.Offset)
+		stored(a.after.Path, a.after.storedEnd())
 	}
 }
 
@@ -183,6 +195,10 @@ func (s *Source) finish(st *stream) {
 
 // read returns the next records of st, and moves its position past them.
 func (s *Source) read(st *stream, now time.Time) chunk {
+	st.readToEnd = false
+	if st.Held != nil && (!st.Held.inMemory || !st.input.Options.Container) {
+		return s.readHeld(st, now)
+	}
 	overlap := int(min(st.Offset, tailBytes))
 	buf, err := s.readVerified(st, overlap, now)
 	st.failing = err != nil
@@ -212,7 +228,7 @@ func (s *Source) read(st *stream, now time.Time) chunk {
 	}
 	next, used := chunk{}, len(text)
 	if !hole {
-		next, used = s.recordsOf(st, text[mark:], end, now)
+		next, used = s.recordsOf(st, textRead{text: text[mark:], offset: st.Offset + int64(mark), end: end}, now)
 		if used > 0 || mark == len(text) {
 			used += mark
 		}
@@ -224,13 +240,44 @@ func (s *Source) read(st *stream, now time.Time) chunk {
 		next.more = next.more || !atEnd
 	}
 	if rest := text[used:]; atEnd && !next.more {
-		// Complete lines wait only briefly for more of their record, unless a container runtime has split it.
+		// Complete lines wait only briefly for more of their record.
 		if st.textEncoding().AfterLast(rest, '\n') < len(rest) || end == silent {
-			st.unfinished = int64(len(rest))
+			st.unfinished += int64(len(rest))
 		}
+		st.readToEnd = err == nil
 	}
-	if st.packed() && end == complete && st.Offset == st.end { // so that the last lines carry that
+	st.last.done = st.last.reachedBy(st.Offset, st.readToEnd)
+	if st.packed() && end == complete && st.Offset == st.end && st.Held == nil { // so that the last lines carry that
 		st.State = finished
+	}
+	return next
+}
+
+// readHeld is read for a stream whose held text is not in memory, or which is no longer read as a container's log.
+func (s *Source) readHeld(st *stream, now time.Time) chunk {
+	st.end = -1
+	if st.Held.inMemory {
+		j := newJoiner(st, now)
+		for _, o := range j.inOrder() {
+			j.flush(o, true)
+		}
+		st.Held = nil
+		return st.chunkOf(j.entries, true)
+	}
+	entries, err := s.restore(st, now)
+	st.failing = err != nil && !errors.Is(err, errNotFoundYet)
+	if st.failing {
+		s.failed(err)
+	}
+	return st.chunkOf(entries, err == nil)
+}
+
+func (st *stream) chunkOf(entries []entry, more bool) chunk {
+	next := chunk{records: st.format(entries), more: more}
+	for i := range entries {
+		if entries[i].partial {
+			next.cuts++
+		}
 	}
 	return next
 }
@@ -292,6 +339,7 @@ func (s *Source) readStart(st *stream, text []byte, now time.Time) int {
 		st.Arrived = now.UnixNano()
 		s.dirty[st] = true
 	}
+	st.CRLF = st.input.Options.Container && endsLinesWithCRLF(text)
 	encoding, mark := st.input.encoding.Detect(text)
 	st.Encoding = ""
 	if mark > 0 {
@@ -300,8 +348,9 @@ func (s *Source) readStart(st *stream, text []byte, now time.Time) int {
 	return mark
 }
 
-// recordsOf returns the records at the start of text, and how many bytes they use.
-func (s *Source) recordsOf(st *stream, text []byte, end textEnd, now time.Time) (next chunk, used int) {
+// recordsOf returns the records at the start of a text, and how many bytes they use.
+func (s *Source) recordsOf(st *stream, read textRead, now time.Time) (next chunk, used int) {
+	text, end := read.text, read.end
 	encoding := st.textEncoding()
 	writerPauses := end == abandoned && st.State == following
 	grewLately := !st.packed() && now.Sub(st.grew) < s.set.closeAfter
@@ -310,10 +359,20 @@ func (s *Source) recordsOf(st *stream, text []byte, end textEnd, now time.Time) 
 		lastLine := encoding.AfterLast(text, '\n')
 		text = text[:lastLine+encoding.Whole(text[lastLine:])]
 	}
-	s.entries, used, next.more = s.assemble(st.input, text, encoding, end)
-	next.records = st.format(s.entries)
-	next.cut = end == abandoned && len(s.entries) > 0 && s.entries[len(s.entries)-1].partial
-	return next, used
+	a := assembly{limit: s.readLimit, entries: s.entries[:0], isLast: s.finishing}
+	if !st.input.Options.Container { // there, the joiner makes the records
+		a.start = st.input.start
+	}
+	entries, used, more := assemble(a, text, encoding, end)
+	s.entries = entries
+	if st.input.Options.Container {
+		read.used = used
+		if more {
+			read.end = goesOn
+		}
+		entries = s.join(st, entries, read, now)
+	}
+	return st.chunkOf(entries, more), used
 }
 
 // withoutZeros drops the zeros at the end of text, which was read at the offset. They are space that

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"iter"
+	"regexp"
 	"slices"
 	"unicode/utf8"
 
@@ -19,12 +20,12 @@ type entry struct {
 	partial bool // the next entry of its output continues it
 	// From a container's log:
 	time, output string
+	from, to     int // the offsets of a line in the text of its read, with its ending
 }
 
 // assemble returns the complete records at the start of text, and how many bytes they use. more means that
 // text has further records.
-func (s *Source) assemble(in *input, text []byte, e lines.Encoding, end textEnd) (_ []entry, used int, more bool) {
-	a := assembly{input: in, limit: s.readLimit, entries: s.entries[:0]}
+func assemble(a assembly, text []byte, e lines.Encoding, end textEnd) (_ []entry, used int, more bool) {
 	endsWithCR := end >= silent && e.AfterLast(text, '\r') == len(text)
 	if !a.addLines(e.Split(text, end >= abandoned || endsWithCR)) {
 		return a.entries[:a.complete], a.used, true
@@ -34,7 +35,7 @@ func (s *Source) assemble(in *input, text []byte, e lines.Encoding, end textEnd)
 		a.flush(false)
 	case end == abandoned:
 		a.flush(!endsWithCR && e.AfterLast(text, '\n') < len(text))
-	case end >= paused && !a.mayGoOnWith(e, text[a.end:]):
+	case end >= paused && (a.isLast || !a.mayGoOnWith(e, text[a.end:])):
 		a.flush(false)
 	case end == goesOn && a.used == 0:
 		a.splitLongRecord(e, text)
@@ -55,11 +56,8 @@ func (a *assembly) addLines(all iter.Seq2[[]byte, int]) bool {
 
 // mayGoOnWith reports whether an unfinished line, which begins with rest, may belong to the last record.
 func (a *assembly) mayGoOnWith(e lines.Encoding, rest []byte) bool {
-	if len(a.parts) > 0 {
-		return true
-	}
 	for line := range e.Split(rest, true) {
-		return a.joining && (a.input.Options.Container || !a.input.start.Match(line))
+		return a.joining && !a.start.Match(line)
 	}
 	return false
 }
@@ -83,64 +81,42 @@ func (a *assembly) splitLongRecord(e lines.Encoding, text []byte) {
 // assembly joins lines into records. Only the first complete entries may be stored: they account for
 // exactly the first used bytes, so that reading can resume there without any memory.
 type assembly struct {
-	input          *input
+	start          *regexp.Regexp // nil: each line is a record
+	isLast         bool           // no later read will come, so a record does not wait for an unfinished line
 	limit          int
 	entries        []entry
 	complete, used int
 
-	end     int     // after the last line
-	parts   []entry // a container's unfinished lines, one for each output
-	between int     // the last offset at which there were no parts, or -1 once a line has ended since
-	joining bool    // the last entry is a record that more lines may continue
+	end     int  // after the last line
+	joining bool // the last entry is a record that more lines may continue
 }
 
 // add takes the line that ends at end.
 func (a *assembly) add(line []byte, end int) {
-	if len(a.parts) == 0 {
-		a.between = a.end
-	}
+	e := entry{text: line, from: a.end, to: end}
 	a.end = end
-	e := entry{text: line}
 	if len(line) > 0 && line[0] == 0 { // a writer kept its offset after a truncation
 		e.text = bytes.TrimLeft(line, "\x00")
 	}
-	if a.input.Options.Container {
-		e = parseContainerLine(e.text)
-		if i := slices.IndexFunc(a.parts, func(p entry) bool { return p.output == e.output }); i >= 0 {
-			e.text, e.time = append(a.parts[i].text, e.text...), a.parts[i].time
-			a.parts = slices.Delete(a.parts, i, i+1)
-		} else {
-			e.text = slices.Clip(e.text)
-		}
-		if e.partial {
-			a.parts = append(a.parts, e)
-			return
-		}
-	}
-	switch start := a.input.start; {
-	case start == nil:
-		if a.entries = append(a.entries, e); len(a.parts) == 0 {
-			a.complete, a.used = len(a.entries), end
-		}
-	case a.joining && !start.Match(e.text):
+	switch {
+	case a.start == nil:
+		a.entries = append(a.entries, e)
+		a.complete, a.used = len(a.entries), end
+	case a.joining && !a.start.Match(e.text):
 		last := &a.entries[len(a.entries)-1]
 		last.text = append(append(last.text, '\n'), e.text...)
 	default:
-		if a.between >= 0 {
-			a.complete, a.used = len(a.entries), a.between
-		}
+		a.complete, a.used = len(a.entries), e.from
 		e.text = slices.Clip(e.text)
 		a.entries, a.joining = append(a.entries, e), true
 	}
-	a.between = -1
 }
 
 // flush completes everything. cut means that the last record continues.
 func (a *assembly) flush(cut bool) {
-	if cut && len(a.parts) == 0 && len(a.entries) > 0 {
+	if cut && len(a.entries) > 0 {
 		a.entries[len(a.entries)-1].partial = true
 	}
-	a.entries = append(a.entries, a.parts...)
 	a.complete, a.used = len(a.entries), a.end
 }
 

@@ -67,12 +67,17 @@ type Source struct {
 	stopped      chan struct{} // closed when Run ends
 	stopOnce     sync.Once
 
-	mu       sync.Mutex
-	unread   unreadText
-	lastLoss Loss
-	rereads  int64
-	cutLines int64
-	problems []string
+	finishAsked chan struct{} // closed by Finish
+	finishOnce  sync.Once
+	finishing   bool // Run has noticed that
+
+	mu         sync.Mutex
+	unread     unreadText
+	lastLoss   Loss
+	rereads    int64
+	cutLines   int64
+	problems   []string
+	unreadable int
 }
 
 var _ sources.Source = (*Source)(nil)
@@ -92,7 +97,7 @@ func NewShared(inputs ...Input) (*Source, error) {
 		watcher: new(watcher), buffer: make([]byte, tailBytes+maxRecordBytes), active: map[*stream]bool{},
 		dirty: map[*stream]bool{}, forgotten: map[*stream]bool{}, unopened: map[string]error{},
 		resumed: map[string]bool{}, scanRequests: make(chan chan struct{}), stopped: make(chan struct{}),
-		readLimit: maxRecords,
+		readLimit: maxRecords, finishAsked: make(chan struct{}),
 	}
 	for _, from := range inputs {
 		in, err := newInput(from)
@@ -122,7 +127,11 @@ func (s *Source) Run(ctx context.Context) error {
 	defer s.watcher.close()
 	defer s.stopOnce.Do(func() { close(s.stopped) })
 	for ctx.Err() == nil {
+		s.noticeFinish()
 		busy, err := s.round(ctx, time.Now())
+		if s.hasFinished() {
+			break
+		}
 		limit := time.Until(s.scanDue())
 		if busy {
 			limit = 0
@@ -160,6 +169,9 @@ func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error
 	if scan {
 		s.lastScan, s.changed = now, false
 		s.scan(now)
+	}
+	if s.finishing {
+		s.setGoals()
 	}
 	if busy, err = s.readActive(ctx, now); err != nil {
 		s.failed(err)

@@ -28,6 +28,8 @@ type Stats struct {
 	LastLoss          Loss
 	// Rereads and CutLines count the calls to Observer.Reread and Observer.Cut since New.
 	Rereads, CutLines int64
+	// Unreadable counts the files and directories that the last scan could not read. Their text is in no figure.
+	Unreadable int
 	// Problems names some of the patterns that match nothing, and the paths that cannot be read.
 	Problems []string
 	// Inputs has each input's share of the figures.
@@ -68,6 +70,7 @@ func (s *Source) Stats() Stats {
 	sum.DeletedBytes = s.unread.deleted
 	sum.UnfinishedLines = s.unread.unfinishedLines
 	sum.Scanned = s.unread.counted
+	sum.Unreadable = s.unreadable
 	for _, in := range s.inputs {
 		sum.Files, sum.UnreadBytes = sum.Files+in.stats.Files, sum.UnreadBytes+in.stats.UnreadBytes
 		sum.Losses, sum.LostBytes = sum.Losses+in.stats.Losses, sum.LostBytes+in.stats.LostBytes
@@ -146,7 +149,7 @@ func (s *Source) lose(st *stream, loss Loss) {
 	}
 }
 
-func (s *Source) setProblems(problems []string) {
+func (s *Source) setProblems(problems []string, unreadable int) {
 	for _, err := range s.unopened {
 		problems = append(problems, err.Error())
 	}
@@ -157,6 +160,7 @@ func (s *Source) setProblems(problems []string) {
 	s.mu.Lock()
 	before := s.problems
 	s.problems = problems
+	s.unreadable = unreadable
 	s.mu.Unlock()
 	for _, text := range problems {
 		if warn := s.set.Observer.Problem; warn != nil && !slices.Contains(before, text) {

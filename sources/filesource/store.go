@@ -34,7 +34,7 @@ func (s store) progress(p position) wab.Progress {
 	if p.Real == p.Path {
 		p.Real = ""
 	}
-	value, _ := cbor.Marshal(p) // cannot fail
+	value, _ := cbor.Marshal(p.storedForm()) // cannot fail
 	return wab.Progress{Writer: wab.NewWriter(s.owner, p.ID), Number: p.number, Value: string(value)}
 }
 
@@ -58,7 +58,7 @@ func (s store) set(changed []position, forgotten []string) error {
 // valid reports whether the lengths in p can be used to read a file.
 func (p *position) valid() bool {
 	within := func(n, most int64) bool { return n >= 0 && n <= most }
-	return p.State <= missing &&
+	return p.State <= missing && p.Held.valid() &&
 		within(int64(p.Head.Len), headBytes) &&
 		within(int64(p.Tail.Len), min(p.Offset, tailBytes)) &&
 		within(int64(p.Glimpse.Len), tailBytes) &&
@@ -71,7 +71,9 @@ func (s store) positions() (all []position, err error) {
 	decoder, _ := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode() // file names are any bytes
 	for _, progress := range s.log.all() {
 		p := position{number: progress.Number}
-		if err := decoder.Unmarshal([]byte(progress.Value), &p); err != nil || !p.valid() {
+		err := decoder.Unmarshal([]byte(progress.Value), &p)
+		p = p.loadedForm()
+		if err != nil || !p.valid() {
 			return nil, fmt.Errorf("a position is from a newer weir or invalid: upgrade weir (%v)", err)
 		}
 		p.Real = cmp.Or(p.Real, p.Path)

@@ -44,7 +44,7 @@ type position struct {
 	// Size and Modified are the file's, when it was last found to have the text.
 	Size     int64 `cbor:"8,keyasint"`
 	Modified int64 `cbor:"9,keyasint"`
-	// Offset is the length of the text that is stored. That begins with Head, and ends with Tail and with
+	// Offset is the length of the text that is stored or held. That begins with Head, and ends with Tail and with
 	// the bytes of Digest.
 	Offset   int64       `cbor:"10,keyasint"`
 	Head     fingerprint `cbor:"11,keyasint"`
@@ -72,6 +72,10 @@ type position struct {
 	// until then, and knows of no write beyond Size.
 	Missed    int64 `cbor:"24,keyasint,omitempty"`
 	SeenToEnd bool  `cbor:"25,keyasint,omitempty"`
+	// Held is the text of a container before Offset that is not stored yet, or nil.
+	Held *held `cbor:"26,keyasint,omitempty"`
+	// CRLF means that a container's log has that line ending, which no runtime writes.
+	CRLF bool `cbor:"27,keyasint,omitempty"`
 
 	number uint64 // of the last stored record
 }
@@ -85,6 +89,9 @@ type stream struct {
 	open  *content // nil if closed
 	// holder is the file that the last scan found the text in, or nil.
 	holder *candidate
+	// successor is the stream that will take over the held text, as of this round, or nil.
+	successor *stream
+	last      lastRead
 
 	seen    bool // this run has found its file
 	watched bool // it would have noticed a write since then
@@ -92,6 +99,8 @@ type stream struct {
 	suspect bool // a read has missed text that a scan saw, so a scan must look again
 	polled  bool // its file ends with space that is written later
 	failing bool // its file could not be opened or read at the last attempt
+	// readToEnd means that the last read has reached the end of its file, and no scan has seen a change since.
+	readToEnd bool
 
 	unfinished int64     // the bytes at its end that wait for the rest of a line
 	diskFull   time.Time // since when its deleted file is on a full file system, or zero
@@ -124,7 +133,7 @@ func (p *position) unread() int64 {
 	if p.State > draining {
 		return 0
 	}
-	return max(p.seenEnd(), p.Size) - p.Offset
+	return max(p.seenEnd(), p.Size) - p.Offset + p.Held.bytes()
 }
 
 // waiting returns how many of the unread bytes can be stored without anyone's help.
@@ -200,7 +209,7 @@ func (p *position) stateIn(c *candidate) state {
 		return ignored
 	case hasFollowedName && !c.packed():
 		return following
-	case nothingNew && p.State == finished, nothingNew && c.packed() && c.measured:
+	case nothingNew && p.State == finished, nothingNew && c.packed() && c.measured && p.Held == nil:
 		return finished
 	}
 	return draining

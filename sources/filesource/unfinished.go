@@ -25,15 +25,19 @@ func (s *Source) endOf(st *stream, now time.Time) textEnd {
 	switch {
 	case st.packed():
 		return complete
-	case quiet < min(s.set.flushAfter, s.set.linePause, timeout), st.end == st.Offset:
+	case st.end == st.Offset && st.Held == nil:
 		return growing
-	case quiet < min(s.set.linePause, timeout): // some programs open the file for each write
+	case quiet < min(s.set.flushAfter, s.set.linePause, timeout) && !s.finishing:
+		return growing
+	case quiet < min(s.set.linePause, timeout) && !s.finishing: // some programs open the file for each write
 		return paused
 	case s.watcher.writers.haveClosed(st.open.File, st.Name):
 		if st.hasGrown() { // the writer has flushed and closed it since the read
 			return growing
 		}
 		return complete
+	case quiet < min(s.set.linePause, timeout):
+		return paused
 	case overdue, leftByWriter:
 		return abandoned
 	}

@@ -98,3 +98,21 @@ func TestEventsShowWhetherAFileWasClosedAfterItsLastWrite(t *testing.T) {
 	want("app.log", false)
 	want("app.log.1", true)
 }
+
+func TestFinishCutsNoLine(t *testing.T) {
+	for closed, want := range map[bool][]string{false: {"panic"}, true: {"panic\n at"}} {
+		r := newRig(t, Options{Paths: []string{"app.log"}, RecordStart: `^\S`})
+		f := r.openWriter("panic\n at")
+		left := int64(len(" at"))
+		if closed {
+			r.must(f.Close())
+			left = 0
+		}
+		s := r.open()
+		s.Finish()
+		r.must(s.Run(t.Context()))
+		if got := r.recorder.order; !slices.Equal(got, want) || s.Stats().UnreadBytes != left {
+			t.Errorf("closed is %v: stored %q; %+v", closed, got, s.Stats())
+		}
+	}
+}

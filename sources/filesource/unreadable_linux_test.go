@@ -53,8 +53,8 @@ func TestUnreadableDirectory(t *testing.T) {
 				failed, now = nil, now.Add(after)
 				poll(s, now)
 				r.must(os.Chmod(filepath.Join(r.dir, tc.dir), 0o700))
-				if !errors.Is(failed, want) {
-					t.Errorf("with mode %v: reported %v, want %v", mode, failed, want)
+				if counted := s.Stats().Unreadable > 0; !errors.Is(failed, want) || counted != (want != nil) {
+					t.Errorf("with mode %v: reported %v, want %v; counted is %v", mode, failed, want, counted)
 				}
 			}
 			r.write("a/b/app.log", "1\n")

@@ -108,6 +108,10 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 	if w := s.watcher.Watcher; w != nil {
 		events, failures = w.Events, w.Errors
 	}
+	finishAsked := s.finishAsked
+	if s.finishing {
+		finishAsked = nil
+	}
 	began := time.Now()
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -121,6 +125,8 @@ func (s *Source) await(ctx context.Context, limit time.Duration, eager bool) {
 		case done := <-s.scanRequests:
 			s.scanAwaited = append(s.scanAwaited, done)
 			s.changed = true
+			return
+		case <-finishAsked:
 			return
 		case <-timer.C:
 			return
