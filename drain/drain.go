@@ -110,8 +110,8 @@ func (d *Drain) Flush() { d.lingering.end(true) }
 // EndLinger is like Flush for the records that have been appended so far. Later ones linger as usual.
 func (d *Drain) EndLinger() { d.lingering.end(false) }
 
-// RetryNow ends every backoff and hold, because the cause may have been repaired. A Retry-After and the
-// rate limits still apply.
+// RetryNow ends every backoff and hold, and makes the parked records due, because the cause may have been
+// repaired. A Retry-After and the rate limits still apply.
 func (d *Drain) RetryNow() {
 	d.pacer.with((*pace.Pace).RetryNow)
 	for _, w := range d.shards {

@@ -140,6 +140,22 @@ func TestOneBatchInFlightIsSentInParallelOnlyOnRequest(t *testing.T) {
 	}
 }
 
+func TestRetryNowEndsTheWaitOfAParkedRecord(t *testing.T) {
+	withSim(t, simConfig{shards: 1}, &simEndpoint{latency: ms}, func(t *testing.T, s *sim) {
+		s.push(0, "small", nil, &sim500, nil, nil)
+		s.wait(30 * time.Minute)
+		if len(s.letters()) == 0 {
+			t.Fatal("nothing is parked")
+		}
+		s.repair(1)
+		s.drain.RetryNow()
+		s.wait(time.Second)
+		if letters := s.letters(); len(letters) > 0 {
+			t.Errorf("%d records are still parked", len(letters))
+		}
+	})
+}
+
 func TestRetryNowEndsThePause(t *testing.T) {
 	for _, a := range []*simAnswer{&sim404, &sim429, &sim500, &sim503, &simRefused} {
 		t.Run(a.name, func(t *testing.T) {

@@ -51,7 +51,9 @@ type parkedLane struct {
 	failures  int // since a record of the lane was accepted
 	calls     int
 	restUntil time.Time
-	flaky     bool // the requests of the shard fail at random
+	// retryAfter is the part of that rest for which the endpoint has asked.
+	retryAfter time.Time
+	flaky      bool // the requests of the shard fail at random
 	// To read one letter costs about as much as to read many, so those that are due are read together.
 	cache map[deadletter.Ref]*deadletter.Letter
 }
@@ -198,12 +200,15 @@ func (p *parking) acceptedLocked(l *parkedLane, w schedule.Witness) {
 	}
 }
 
-// retryNow ends the pause of every lane.
+// retryNow ends the pause of every lane and every letter.
 func (p *parking) retryNow(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, l := range p.lanes {
 		l.backoff.Hurry(now)
+		l.queue.Hurry(now)
+		l.restUntil = l.retryAfter
+		l.unscheduled.restEnds = now
 	}
 	p.retrier.signal()
 }

@@ -294,6 +294,9 @@ func (c retry) failedLetter(i int, v result) deadletter.Letter {
 func (r *retrier) backOff(l *parkedLane, f failure, v result, deferred bool) {
 	l.failures++
 	l.trouble = troubleOf(f, blame.Endpoint)
+	if until := v.ended.Add(v.wait); until.After(l.retryAfter) {
+		l.retryAfter = until
+	}
 	rest := v.wait
 	if f.Class == blame.TimedOut {
 		rest = v.ended.Sub(v.ticket.Started) // letters that hang get at most half of the time

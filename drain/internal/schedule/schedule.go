@@ -124,6 +124,16 @@ func (q *Queue[K]) Requeue(e *Entry[K]) {
 	q.bringForward(e, time.Time{})
 }
 
+// Hurry makes every entry due by now. Those that are due already stay ahead.
+func (q *Queue[K]) Hurry(now time.Time) {
+	for _, e := range q.byDue {
+		if e.due.After(now) {
+			e.due = now
+		}
+	}
+	heap.Init(&q.byDue)
+}
+
 // Due returns when the next record is due, and false if there is none.
 func (q *Queue[K]) Due() (time.Time, bool) {
 	switch {
