@@ -70,6 +70,11 @@ func TestErrorVerdicts(t *testing.T) {
 		!strings.Contains(o.Reason, "sink.kafka.key") {
 		t.Errorf("without a key: %+v", o)
 	}
+	for _, err := range []error{kerr.UnsupportedCompressionType, kerr.UnsupportedForMessageFormat} {
+		if o := outcomeOf(err, true); !strings.Contains(o.Reason, "sink.kafka.compression") {
+			t.Errorf("a refused codec: %+v", o)
+		}
+	}
 }
 
 // fake runs an in-process cluster with the single-partition topic s, for responses that are hard to

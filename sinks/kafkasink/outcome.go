@@ -28,6 +28,10 @@ func outcomeOf(err error, keyed bool) sinks.Outcome {
 		if brokerErr == kerr.InvalidRecord && !keyed {
 			o.Reason = sinks.CleanReason("a compacted topic may require keys (sink.kafka.key): " + err.Error())
 		}
+		// Azure Event Hubs refuses a codec with the second error.
+		if brokerErr == kerr.UnsupportedCompressionType || brokerErr == kerr.UnsupportedForMessageFormat {
+			o.Reason = sinks.CleanReason(err.Error() + ` Try sink.kafka.compression = "none".`)
+		}
 	}
 	return o
 }
