@@ -78,7 +78,7 @@ func New(cfg Config, appenders []Appender) (*Server, error) {
 		return nil, errors.New("ingest: there is no shard to append to")
 	}
 	cfg.PeerUIDs = slices.Clone(cfg.PeerUIDs)
-	sock, err := unixsocket.Listen(cfg.Path)
+	sock, err := unixsocket.Serve(cfg.Path)
 	if err != nil {
 		return nil, fmt.Errorf("socket.path: %w", err)
 	}

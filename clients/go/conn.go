@@ -49,7 +49,7 @@ func dial(ctx context.Context, path string) (*conn, error) {
 	var d net.Dialer
 	nc, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("weir: connect: %w", err)
+		return nil, fmt.Errorf("weir: connect: %w", unixsocket.ExplainDenial(err, path))
 	}
 	if unix, ok := nc.(*net.UnixConn); ok {
 		if err := unixsocket.CheckListener(unix, path); err != nil {

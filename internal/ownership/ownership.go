@@ -10,7 +10,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
+	"unicode"
 )
 
 // ErrForeign means that another user owns the file or directory, or can write to it.
@@ -20,6 +22,7 @@ const (
 	root        = 0
 	groupWrite  = 0o020
 	othersWrite = 0o022 // group and others
+	othersAny   = 0o077
 )
 
 // CheckFolder checks that only the current user and root can modify the directory. If not, it
@@ -43,18 +46,39 @@ func check(path string, info fs.FileInfo, or string) error {
 	own, uid := uint32(os.Geteuid()), ownerOf(info)
 	if uid != own && uid != root {
 		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: chown %d %s",
-			path, uid, ErrForeign, own, path)
+			path, uid, ErrForeign, own, shellWord(path))
 	}
 	if othersCanWrite(path, info) {
-		return fmt.Errorf("%s has mode %#o: %w; run: chmod go-w %s%s", path, info.Mode().Perm(), ErrForeign, path, or)
+		return fmt.Errorf("%s has mode %#o: %w; run: chmod go-w %s%s", path, info.Mode().Perm(), ErrForeign,
+			shellWord(path), or)
 	}
 	return nil
+}
+
+// shellWord quotes a path for a command that the user may paste.
+func shellWord(path string) string {
+	isSpecial := func(c rune) bool {
+		return !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("/._-", c)
+	}
+	if !strings.ContainsFunc(path, isSpecial) {
+		return path
+	}
+	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 // Tighten takes write permission from group and others on a file or directory that the current user
 // owns and that others can write to, and returns the permissions that it had. It leaves a symlink
 // alone, and also a sticky directory such as /tmp, which is shared on purpose.
 func Tighten(path string) (was fs.FileMode, changed bool, err error) {
+	return restrict(path, othersWrite, othersCanWrite)
+}
+
+// MakePrivate is like Tighten, but takes all permissions from group and others, as a private key requires.
+func MakePrivate(path string) (was fs.FileMode, changed bool, err error) {
+	return restrict(path, othersAny, func(_ string, info fs.FileInfo) bool { return info.Mode()&othersAny != 0 })
+}
+
+func restrict(path string, remove fs.FileMode, tooWide func(string, fs.FileInfo) bool) (fs.FileMode, bool, error) {
 	seen, err := os.Lstat(path)
 	if err != nil {
 		return 0, false, err
@@ -62,7 +86,7 @@ func Tighten(path string) (was fs.FileMode, changed bool, err error) {
 	mode := seen.Mode()
 	ordinary := (mode.IsDir() || mode.IsRegular()) && mode&fs.ModeSticky == 0
 	ours := ownerOf(seen) == uint32(os.Geteuid())
-	if !ordinary || !ours || !othersCanWrite(path, seen) {
+	if !ordinary || !ours || !tooWide(path, seen) {
 		return mode.Perm(), false, nil
 	}
 	// Change the file that was examined, even if its name has since been given to another.
@@ -75,7 +99,7 @@ func Tighten(path string) (was fs.FileMode, changed bool, err error) {
 	if err != nil || !os.SameFile(seen, info) {
 		return mode.Perm(), false, err
 	}
-	err = f.Chmod(mode &^ othersWrite)
+	err = f.Chmod(mode &^ remove)
 	return mode.Perm(), err == nil, err
 }
 

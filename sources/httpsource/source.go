@@ -120,7 +120,7 @@ func listen(o *Options, address string) (net.Listener, error) {
 	if !filepath.IsAbs(address) {
 		return unixsocket.ListenTCP(address)
 	}
-	socket, err := unixsocket.Listen(address)
+	socket, err := unixsocket.Serve(address)
 	if err != nil {
 		return nil, err
 	}

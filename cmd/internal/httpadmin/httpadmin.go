@@ -99,7 +99,7 @@ func New(o Settings, handler func(local bool) http.Handler, maxWait time.Duratio
 			return nil, fmt.Errorf("admin.listen: %w: choose another address with --admin", err)
 		}
 	}
-	unix, err := unixsocket.Listen(o.Socket)
+	unix, err := unixsocket.Serve(o.Socket)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("admin.socket: %w", err), s.Close())
 	}

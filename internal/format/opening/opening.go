@@ -78,6 +78,19 @@ func NewTable(instance uint64, routes []Route) *Table {
 	return t
 }
 
+// OnHost gives the log's own records that host name, unless it is empty, and returns t. It must be called before t
+// is used.
+func (t *Table) OnHost(name string) *Table {
+	if name == "" {
+		return t
+	}
+	for n := range t.routes {
+		t.routes[n].origin.Host = name
+		t.routes[n].ofRequest.Host = name
+	}
+	return t
+}
+
 // withKey returns the table for a sink that authenticates with that key.
 func (t *Table) withKey(key string) *Table {
 	keyed := &Table{instance: t.instance, hop: uplink.Hop(key, t.instance), routes: t.routes}

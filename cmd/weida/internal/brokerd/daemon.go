@@ -129,14 +129,13 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 	return errors.Join(err, <-serveErr)
 }
 
-// tightenDataDir makes private the data directory and the directories of the key and the queues.
+// tightenDataDir repairs the modes of the broker's files.
 func (c *Config) tightenDataDir(log *slog.Logger) {
-	dir := c.Broker.DataDir
-	inside := []string{filepath.Join(dir, "identity"), filepath.Join(dir, "queues")}
-	for i := range c.Queues {
-		inside = append(inside, filepath.Join(dir, "queues", c.Queues[i].dirName()))
+	sockets := []string{filepath.Dir(c.Admin.Socket)}
+	if c.Broker.Socket != noSocket {
+		sockets = append(sockets, filepath.Dir(c.Broker.Socket))
 	}
-	service.Tighten(log, "broker.data_dir", dir, inside...)
+	service.Tighten(log, "broker.data_dir", c.Broker.DataDir, sockets...)
 }
 
 // open opens the data directory, the queues and the admin listeners.
@@ -304,6 +303,9 @@ func (c *Config) bind(l *weida.Listener, log *slog.Logger) (bases []string, err 
 		}
 	}
 	if c.Broker.Socket != noSocket {
+		if err := unixsocket.MakeDir(filepath.Dir(c.Broker.Socket)); err != nil {
+			return nil, fmt.Errorf("broker.socket: %w", err)
+		}
 		if _, err := l.BindUnix(c.Broker.Socket); err != nil {
 			return nil, fmt.Errorf("broker.socket: %w", err)
 		}

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // logged passes on the values of one attribute in the log.
@@ -82,6 +84,15 @@ func TestMonitorsMayUseAnyHostName(t *testing.T) {
 		if resp.StatusCode != want {
 			t.Errorf("%s: %s, want %d", path, resp.Status, want)
 		}
+	}
+}
+
+func TestRestartAfterTheKubeletsChangeOfModes(t *testing.T) {
+	volume := t.TempDir()
+	for range 2 {
+		_, stop := serve(t, filepath.Join(volume, "d"), "no such attribute")
+		stop()
+		launchtest.ApplyFSGroup(t, volume, -1)
 	}
 }
 

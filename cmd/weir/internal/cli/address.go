@@ -110,13 +110,18 @@ func (a *address) connect(ctx context.Context, timeout time.Duration, notices io
 	}
 }
 
-const socketAccess = "this user may not connect: join the socket's group, or see socket.group and socket.mode"
-
 func connectError(socket string, err error) error {
-	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
-		return fmt.Errorf("socket %s: %w: %w", socket, err, dialHint(err, socketAccess))
+	hasRemedy := errors.Is(err, fs.ErrPermission) // from the client
+	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" && !hasRemedy {
+		return fmt.Errorf("socket %s: %w: %w", socket, err, dialHint(err, ""))
 	}
-	return fmt.Errorf("socket %s: %w", socket, err) // something answered, or a certificate is at fault
+	wasClosed := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) ||
+		errors.Is(err, syscall.EPIPE)
+	if wasClosed && exists(socket) {
+		return fmt.Errorf("socket %s: %w: weir closes a connection if socket.peer_uids lacks this user id, %d, or at "+
+			"socket.max_connections; weir status says which", socket, err, os.Geteuid())
+	}
+	return fmt.Errorf("socket %s: %w", socket, err) // or something answered, or a certificate is at fault
 }
 
 // dialHint returns what to do about a failure to connect. denied is the advice if it was not permitted.

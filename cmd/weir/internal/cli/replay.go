@@ -150,6 +150,7 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	defer dir.Close() // read-only
 	o.Data = dir
 	o.Path = cfg.WAB.Dir
+	o.Hostname = cfg.Hostname
 	if o.Codec, err = cfg.WAB.Codec(); err != nil {
 		return err
 	}

@@ -116,6 +116,9 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 	err = d.Run(ctx)
 	stop()
 	reloads()
+	if errors.Is(err, daemon.ErrUndelivered) { // the counts stay the last line
+		return command.ErrSilent
+	}
 	if err != nil {
 		return fmt.Errorf("stopped: %w", err)
 	}

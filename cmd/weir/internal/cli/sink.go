@@ -82,7 +82,7 @@ func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink
 		sink = contenttype.Watch(sink, func() { hint = contenttype.Unset })
 	}
 	numbers := config.FirstNumbers()
-	sink = numbers.Opening(0).Wrap(sink) // as the daemon does for a pushed record
+	sink = numbers.Opening(0).OnHost(cfg.Hostname).Wrap(sink) // as the daemon does for a pushed record
 	// Make up a unique position, so the endpoint does not drop the record as a duplicate.
 	r.Segment, r.Index = fmt.Sprintf("try-%x", time.Now().UnixNano()), 1
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)

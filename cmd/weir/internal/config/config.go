@@ -22,6 +22,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -34,6 +35,8 @@ import (
 type Config struct {
 	ShutdownTimeout   time.Duration
 	DeliverBeforeExit time.Duration // 0: off
+	FailIfUndelivered bool
+	Hostname          string // empty: the machine's
 
 	Socket  ingest.Config
 	Source  Source            // used if Sources is empty
@@ -125,9 +128,13 @@ func (c *Config) Declare(s *setting.Set) {
 	general.Time("shutdown_timeout", &c.ShutdownTimeout, 10*time.Second,
 		"Maximum time for a graceful shutdown, from SIGTERM to exit. In-flight deliveries get half of it to "+
 			"finish.").AtLeast(time.Second).Reloads()
-	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 0, "On SIGTERM, stop accepting records and deliver the "+
-		"backlog for at most this long. This adds to shutdown_timeout. 0: leave the backlog for the next "+
-		"start.").Reloads()
+	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 0, "On SIGTERM, stop accepting records, read tailed "+
+		"files to their end, and deliver the backlog for at most this long. This adds to shutdown_timeout. 0: leave "+
+		"the backlog for the next start.").Reloads()
+	general.Bool("fail_if_undelivered", &c.FailIfUndelivered, "Exit with status 1 if records, dead letters or "+
+		"unread lines of tailed files are left at shutdown.").Reloads()
+	general.Text("hostname", &c.Hostname, "", "The host name that weir delivers with its records and pushed "+
+		"metrics. Empty: the name of the machine or pod.")
 
 	socket := s.Section("socket", "The Unix socket that producers push to.")
 	c.Socket.Declare(socket)
@@ -287,6 +294,8 @@ func (c *Config) Check(l *setting.Loader) {
 	if c.Admin.Socket == "" {
 		c.Admin.Socket = filepath.Join(c.WAB.Dir, "admin.sock")
 	}
+	l.If(!uplink.IsName(c.Hostname), "hostname", "must be UTF-8 of at most %d bytes, without control characters",
+		uplink.MaxNameBytes)
 	l.If(c.WAB.Dir == "", "wab.dir", "is empty: set it to a directory")
 	l.If(c.WAB.Key.File != "" && c.WAB.Key.Env != "", "wab.key_file", "conflicts with key_env: set only one")
 	l.If(len(c.WAB.KeyCommand) > 0 && c.WAB.Key.Set(), "wab.key_command",

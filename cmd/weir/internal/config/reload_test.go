@@ -69,7 +69,7 @@ func valueOf(c *Config, key string) string {
 
 // appliesOnReload has the prefixes of the keys that the daemon's reload acts on, or that it reads at each use.
 var appliesOnReload = []string{
-	"drain.", "sink.", "runtime.", "log.level", "shutdown_timeout", "deliver_before_exit",
+	"drain.", "sink.", "runtime.", "log.level", "shutdown_timeout", "deliver_before_exit", "fail_if_undelivered",
 	"wab.max_bytes", "wab.min_free_bytes", "wab.retention",
 	"source.weida.peers", "source.weida.ca_file", "source.weida.anybody",
 }

@@ -122,7 +122,7 @@ func New(o Options) (*Daemon, error) {
 		return nil, err
 	}
 	service.LogWarnings(o.Log, o.Config.Warnings)
-	tightenDataDir(&o.Config, o.Log)
+	repairModes(&o.Config, o.Log)
 	d := &Daemon{
 		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
 		started: time.Now(), version: o.Version, commit: o.Commit, notify: service.NewNotifier(),
@@ -137,6 +137,7 @@ func New(o Options) (*Daemon, error) {
 	if err := d.open(o.Config); err != nil {
 		return nil, errors.Join(err, d.release())
 	}
+	warnOfClosedSocket(&o.Config, o.Log)
 	return d, nil
 }
 
@@ -172,23 +173,14 @@ func makeDataDir(dir string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("data directory: %w: create its parent, or choose another with --data-dir", err)
 	}
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("data directory: %w: create it for user id %d (in a pod, set securityContext.fsGroup), or "+
+			"choose another with --data-dir", err, os.Geteuid())
+	}
 	if err != nil {
 		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil
-}
-
-// tightenDataDir makes private the data directory and those paths in it that weir refuses to use if
-// other users can write to them.
-func tightenDataDir(cfg *config.Config, log *slog.Logger) {
-	inside := []string{filepath.Join(cfg.WAB.Dir, "identity")} // the weida sink's key
-	for _, s := range cfg.AllSinks() {
-		inside = append(inside, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir()))
-		if s.Type == "file" && filepath.Dir(s.Target()) == filepath.Clean(cfg.WAB.Dir) {
-			inside = append(inside, s.Target())
-		}
-	}
-	service.Tighten(log, "wab.dir", cfg.WAB.Dir, inside...)
 }
 
 func (d *Daemon) open(cfg config.Config) error {
@@ -220,6 +212,7 @@ func (d *Daemon) open(cfg config.Config) error {
 	}
 	source := metrics.Source{
 		Status: func() admin.Status { return d.Status(false) }, Sinks: cfg.LabelsSinks(), Commit: d.commit,
+		Host:      cfg.Hostname,
 		SyncTimes: d.syncTimes, AnswerTimes: d.answerTimes, DeliveryTimes: d.deliveryTimes,
 	}
 	if cfg.OTLP != "" {
@@ -351,11 +344,18 @@ func (d *Daemon) Run(ctx context.Context) error {
 		begun = *at // a reload in progress may have delayed the shutdown
 	}
 	exit := begun.Add(timeout)
+	wait := d.config().DeliverBeforeExit
+	delivers := wait > 0 && !errors.Is(err, errDrainLost)
+	if delivers {
+		d.sources.FinishFiles()
+	}
 	err = errors.Join(err, d.stopIntake(exit))
-	if wait, from := d.config().DeliverBeforeExit, time.Now(); wait > 0 && !errors.Is(err, errDrainLost) {
+	if delivers {
+		from := time.Now()
 		d.deliverRest(from.Add(wait), exit.Add(wait))
 		exit = exit.Add(time.Since(from))
 	}
+	err = errors.Join(err, d.sources.StopFiles(exit))
 	stopChores()
 	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), exit)
 	defer cancel()
@@ -367,6 +367,9 @@ func (d *Daemon) Run(ctx context.Context) error {
 	}
 	stopWatchdog()
 	<-watchdogDone
+	if err == nil && left.any() && d.config().FailIfUndelivered {
+		return ErrUndelivered
+	}
 	return err
 }
 

@@ -6,11 +6,16 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime/debug"
+	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 )
 
 // startAndStop runs a daemon with the file sink on dir, and returns its log.
@@ -84,6 +89,67 @@ func TestSharedPathsAreRefusedByTheirSetting(t *testing.T) {
 		}
 		if info, err := os.Stat(shared); err != nil || info.Mode() != fs.ModeDir|mode {
 			t.Errorf("%s: the directory was changed to %v, %v", key, info.Mode(), err)
+		}
+	}
+}
+
+// Only the keys and paths differ between the roles, so no daemon needs a peer.
+func TestRestartAfterTheKubeletsChangeOfModes(t *testing.T) {
+	edge := []string{"sink.type", "weida", "sink.weida.url", "weida://sha256:" + strings.Repeat("a", 64) + "@" +
+		testaddr.Reserve(t) + "/records"}
+	hub := []string{"source.weida.listen", "127.0.0.1:0", "source.weida.anybody", "true"}
+	for name, flags := range map[string][]string{
+		"default sink": nil, "edge": edge, "hub": hub,
+		"a key in a subdirectory": append([]string{"sink.weida.identity_dir", "VOLUME/d/keys/edge"}, edge...),
+		"beside the data directory": append([]string{
+			"source.weida.identity_dir", "VOLUME/key", "socket.path", "VOLUME/run/s", "sink.file.path", "VOLUME/out/f",
+			"source.http.listen", "VOLUME/http/s", "source.http.format", "lines",
+		}, hub...),
+	} {
+		volume := t.TempDir()
+		if err := os.Mkdir(filepath.Join(volume, "out"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		flags = slices.Clone(flags)
+		for i := range flags {
+			flags[i] = strings.Replace(flags[i], "VOLUME", volume, 1)
+		}
+		for start := range 2 {
+			if log, err := startAndStop(t, filepath.Join(volume, "d"), flags...); err != nil {
+				t.Errorf("%s, start %d: %v\n%s", name, start+1, err, log)
+			}
+			launchtest.ApplyFSGroup(t, volume, -1)
+		}
+	}
+}
+
+func TestSocketDirectoryIsCreatedForOtherUsers(t *testing.T) {
+	volume := t.TempDir()
+	chmod(t, volume, 0o777) // like an emptyDir
+	defer syscall.Umask(syscall.Umask(0o077))
+	_, err := startAndStop(t, filepath.Join(volume, "d"), "socket.path", filepath.Join(volume, "a/b/s"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{"a", "a/b"} {
+		if info, err := os.Stat(filepath.Join(volume, dir)); err != nil || info.Mode().Perm() != 0o755 {
+			t.Errorf("%s: %v, %v", dir, info, err)
+		}
+	}
+	log, err := startAndStop(t, filepath.Join(volume, "d"), "socket.mode", "0666")
+	if err != nil || !strings.Contains(log, "set socket.path to a path outside it\" directory="+volume+"/d") {
+		t.Errorf("a shared socket in the private data directory: %v\n%s", err, log)
+	}
+}
+
+func TestAnOverriddenGOMEMLIMITIsLogged(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "100MiB")
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for limit, overridden := range map[string]bool{"256MiB": true, "0": false, "100MiB": false} {
+		debug.SetMemoryLimit(100 << 20) // as the runtime does with the variable
+		log, err := startAndStop(t, filepath.Join(t.TempDir(), "d"), "runtime.memory_limit", limit)
+		if err != nil || strings.Contains(log, "overrides GOMEMLIMIT") != overridden {
+			t.Errorf("memory_limit = %s: %v\n%s", limit, err, log)
 		}
 	}
 }

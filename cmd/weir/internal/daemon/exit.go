@@ -2,17 +2,27 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 )
 
-// exitPollInterval is how often deliverRest looks whether it is done.
-const exitPollInterval = 20 * time.Millisecond
+// ErrUndelivered is the error of Run if fail_if_undelivered is set and something is left. The last line of the log
+// output has the counts.
+var ErrUndelivered = errors.New("not everything was delivered")
 
-// deliverRest waits until the sinks that are not paused have everything, or until the deadline. No new
-// records arrive any more.
+const (
+	// exitPollInterval is how often deliverRest looks whether it is done.
+	exitPollInterval = 20 * time.Millisecond
+	// deliverRest ends the drains' pauses every exitRetryInterval, and at least exitRetries times.
+	exitRetryInterval = time.Second
+	exitRetries       = 4
+)
+
+// deliverRest waits until the tailed files are read and the sinks that are not paused have everything, or until the
+// deadline. No other records arrive any more.
 func (d *Daemon) deliverRest(deadline, exit time.Time) {
 	d.log.Info("delivering before exit", "records", d.remaining().records, "for_at_most",
 		time.Until(deadline).Round(time.Second))
@@ -20,9 +30,22 @@ func (d *Daemon) deliverRest(deadline, exit time.Time) {
 	for _, v := range d.deliveries {
 		v.drain.Flush()
 	}
-	for time.Now().Before(deadline) && slices.ContainsFunc(d.deliveries, (*delivery).hasWork) {
+	interval := min(exitRetryInterval, time.Until(deadline)/exitRetries)
+	var retryAt time.Time
+	for now := time.Now(); now.Before(deadline) && d.hasWork(); now = time.Now() {
+		if !now.Before(retryAt) { // a hold or a backoff may be longer than the time that is left
+			for _, v := range d.deliveries {
+				v.drain.RetryNow()
+			}
+			retryAt = now.Add(interval)
+		}
 		time.Sleep(exitPollInterval)
 	}
+}
+
+// hasWork asks the files first, because their lines go to the backlog.
+func (d *Daemon) hasWork() bool {
+	return d.sources.ReadsFiles() || slices.ContainsFunc(d.deliveries, (*delivery).hasWork)
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
@@ -37,12 +60,19 @@ func (v *delivery) hasWork() bool {
 
 // remains counts what is not delivered.
 type remains struct {
-	records int64 // in the log, parked or requeued
-	final   int64 // dead letters
+	records     int64 // in the log, parked or requeued
+	final       int64 // dead letters
+	missingKeys int   // the records that need them are not counted
+
+	unreadBytes     int64 // in tailed files
+	unreadablePaths int   // their text is not counted
 }
+
+func (r remains) any() bool { return r != remains{} }
 
 // remaining does no I/O, so it works on a disk that hangs.
 func (d *Daemon) remaining() (r remains) {
+	r.unreadBytes, r.unreadablePaths, _ = d.sources.UnreadFiles()
 	for _, s := range d.wab.Shards() {
 		r.records += s.Stats().BacklogRecords
 	}
@@ -50,17 +80,27 @@ func (d *Daemon) remaining() (r remains) {
 		st := store.Stats()
 		r.records, r.final = r.records+st.Parked+st.Requeued, r.final+st.Letters-st.Parked-st.Requeued
 	}
+	r.missingKeys = len(d.codec.Missing())
 	return r
 }
 
 // logStopped writes the daemon's last line.
 func (d *Daemon) logStopped(r remains) {
-	level, attrs := slog.LevelInfo, []any{"records_remaining", r.records, "dead_letters", r.final}
-	missing := len(d.codec.Missing())
-	if missing > 0 { // the records that need them are not counted
-		attrs = append(attrs, "missing_keys", missing)
+	attrs := []any{"records_remaining", r.records, "dead_letters", r.final}
+	if _, _, tails := d.sources.UnreadFiles(); tails {
+		attrs = append(attrs, "unread_bytes", r.unreadBytes)
 	}
-	if d.config().DeliverBeforeExit > 0 && (r != remains{} || missing > 0) {
+	if r.unreadablePaths > 0 {
+		attrs = append(attrs, "unreadable_paths", r.unreadablePaths)
+	}
+	if r.missingKeys > 0 {
+		attrs = append(attrs, "missing_keys", r.missingKeys)
+	}
+	level := slog.LevelInfo
+	switch cfg := d.config(); {
+	case r.any() && cfg.FailIfUndelivered:
+		level = slog.LevelError
+	case r.any() && cfg.DeliverBeforeExit > 0:
 		level = slog.LevelWarn
 	}
 	d.unlimited.Log(context.Background(), level, "stopped", attrs...)

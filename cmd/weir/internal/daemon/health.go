@@ -89,6 +89,10 @@ func describeState(s drain.ShardStats, keyed bool) string {
 		if strings.HasSuffix(s.LastCause, " 415") {
 			return contenttype.Unsupported + ", then run: weir reload" + next
 		}
+		if strings.Contains(s.LastError, "sink.kafka.compression") {
+			return "the broker may not accept the codec" + next + ". Set the sink's compression to \"none\", " +
+				"then run: weir reload"
+		}
 		if s.Trouble == drain.RejectsAll {
 			return "the endpoint rejects every record that is left; weir keeps them and tries new ones" + next +
 				". If the records are good, fix the endpoint, or the sink settings and run: weir reload"

@@ -187,4 +187,8 @@ func (d *Daemon) tune(cfg config.Config) {
 	}
 	debug.SetGCPercent(cmp.Or(cfg.Runtime.GOGC, d.gogc))
 	debug.SetMemoryLimit(cmp.Or(cfg.Runtime.MemoryLimit, d.memoryLimit))
+	if limit := cfg.Runtime.MemoryLimit; limit != 0 && limit != d.memoryLimit && os.Getenv("GOMEMLIMIT") != "" {
+		d.unlimited.Warn("runtime.memory_limit overrides GOMEMLIMIT; to use GOMEMLIMIT, set runtime.memory_limit to 0",
+			"GOMEMLIMIT", os.Getenv("GOMEMLIMIT"), "memory_limit_bytes", limit)
+	}
 }

@@ -67,7 +67,7 @@ func (d *Daemon) openRoutes(cfg config.Config) (*inventory.Plan, error) {
 		return nil, err
 	}
 	d.routes = plan.Numbers
-	d.records = d.routes.Opening(d.wab.Instance())
+	d.records = d.routes.Opening(d.wab.Instance()).OnHost(cfg.Hostname)
 	if !plan.Renumbered {
 		return plan, nil
 	}

@@ -2,8 +2,10 @@ package intake
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/format/opening"
@@ -45,8 +47,8 @@ func (i *Intake) followFiles(inputs []filesource.Input) (err error) {
 			log.Warn("reading a file from its beginning, although it may be a copy of stored lines", "file", name)
 		},
 		Cut: func(path string) {
-			log.Warn("stored an unfinished line, because its file was rotated or source.file.line_timeout has passed",
-				"file", path)
+			log.Warn("stored an unfinished line or record, because it exceeds 1 MiB and is split, its file was "+
+				"rotated, or source.file.line_timeout has passed", "file", path)
 		},
 	}
 	shared.LowSpace = i.Log.LowSpace
@@ -54,11 +56,74 @@ func (i *Intake) followFiles(inputs []filesource.Input) (err error) {
 	if i.files, err = filesource.NewShared(inputs...); err != nil {
 		return err
 	}
-	i.all = append(i.all, i.files)
 	for _, in := range inputs {
 		log.Info("following files", "paths", fmt.Sprint(in.Options.Paths), "source", in.Name)
 	}
 	return nil
+}
+
+// filesRun is the run of the file source. It can outlast the other sources, because a full log has room for the
+// last lines only once delivery has gone on.
+type filesRun struct {
+	cancel    context.CancelFunc
+	ended     chan struct{}
+	finishing bool
+}
+
+func (i *Intake) runFiles(ctx context.Context, result chan<- error) {
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan struct{})
+	i.filesRun = filesRun{cancel: cancel, ended: ended}
+	if i.files == nil {
+		close(ended)
+		return
+	}
+	go func() {
+		defer close(ended)
+		result <- i.files.Run(ctx)
+	}()
+}
+
+// FinishFiles has the file source store what the tailed files have now, and then stop. It does not wait.
+func (i *Intake) FinishFiles() {
+	i.filesRun.finishing = true
+	if i.files != nil {
+		i.files.Finish()
+	}
+}
+
+// ReadsFiles reports whether the file source still runs.
+func (i *Intake) ReadsFiles() bool {
+	select {
+	case <-i.filesRun.ended:
+		return false
+	default:
+		return true
+	}
+}
+
+// StopFiles stops the file source, and waits until it has saved its positions, or until the deadline.
+func (i *Intake) StopFiles(deadline time.Time) error {
+	i.filesRun.cancel()
+	if !i.ReadsFiles() {
+		return nil
+	}
+	select {
+	case <-i.filesRun.ended:
+		return nil
+	case <-time.After(time.Until(deadline)):
+		return errors.New("stop the file source: a read or a write did not finish in time")
+	}
+}
+
+// UnreadFiles returns how many bytes of the tailed files are not stored, how many paths cannot be read, and whether
+// there is a file source.
+func (i *Intake) UnreadFiles() (bytes int64, unreadable int, tails bool) {
+	if i.files == nil {
+		return 0, 0, false
+	}
+	s := i.files.Stats()
+	return s.UnreadBytes, s.Unreadable, true
 }
 
 // ScanFiles implements admin.Options.ScanFiles.

@@ -57,9 +57,10 @@ type Intake struct {
 	Environment
 	Downstream Downstream
 
-	all          []sources.Source
+	all          []sources.Source // without the file source
 	fileInputs   []filesource.Input
 	files        *filesource.Source // nil if none is followed
+	filesRun     filesRun
 	hubs         []hub
 	hubGroup     *weidasource.Group // nil unless there are several hubs
 	certificates certificates
@@ -118,7 +119,12 @@ func (i *Intake) add(e *entrance, s opened) {
 }
 
 // Len returns the number of sources that Run starts.
-func (i *Intake) Len() int { return len(i.all) }
+func (i *Intake) Len() int {
+	if i.files != nil {
+		return len(i.all) + 1
+	}
+	return len(i.all)
+}
 
 // StoreTimes returns how long requests have taken to store, per record.
 func (i *Intake) StoreTimes() histogram.Times { return i.storeTimes.Times() }
@@ -181,8 +187,9 @@ func (i *Intake) Describe(st *admin.Status) {
 }
 
 // Run starts the sources, which run until ctx is done or Stop is called. Each sends its result to
-// ended.
+// ended. The file source runs until Stop, or after FinishFiles until it is done or StopFiles is called.
 func (i *Intake) Run(ctx context.Context, ended chan<- error) {
+	i.runFiles(context.WithoutCancel(ctx), ended)
 	ctx, i.cancel = context.WithCancel(ctx)
 	for _, s := range i.all {
 		i.wg.Go(func() { ended <- s.Run(ctx) })
@@ -193,6 +200,9 @@ func (i *Intake) Run(ctx context.Context, ended chan<- error) {
 // until limit is done.
 func (i *Intake) Stop(limit context.Context) error {
 	i.cancel()
+	if !i.filesRun.finishing {
+		i.filesRun.cancel()
+	}
 	done := make(chan struct{})
 	go func() {
 		i.wg.Wait()

@@ -30,6 +30,8 @@ type Source struct {
 	Sinks bool
 	// Commit tells apart builds of the same version.
 	Commit string
+	// Host replaces the machine's name in pushed metrics, unless it is empty.
+	Host string
 }
 
 // Handler returns the handler of /metrics.
@@ -111,7 +113,7 @@ var series = []seriesDef{
 	{"weir_followed_losses_total", "Tailed files that were removed or truncated before weir had read them.", nil},
 	{"weir_followed_lost_bytes_total", "Unread bytes that removed or truncated files are known to have held.", nil},
 	{"weir_followed_rereads_total", "Files that were read although they may be copies of stored lines.", nil},
-	{"weir_followed_cut_lines_total", "Lines that were stored unfinished because of a rotation or source.file.line_timeout.", nil},
+	{"weir_followed_cut_lines_total", "Lines and records that were stored in parts, because of a rotation, source.file.line_timeout or the limit of 1 MiB.", nil},
 	{"weir_source_refusing", "1 for a minute after a source refused a sender with a permanent error.", []string{"source"}},
 	{
 		"weir_source_requests_total", "Requests to each source, counted as in weir_http_requests_total.",

@@ -40,19 +40,19 @@ type pusher struct {
 // Push sends the metrics to an OpenTelemetry endpoint every minute, and once more when stop is
 // called. It honors the OTEL_ variables in docs/metrics.md.
 func Push(ctx context.Context, url string, src Source, log *slog.Logger) (stop func(context.Context) error, err error) {
-	p, err := newPusher(url, registry(src), log)
+	p, err := newPusher(url, src.Host, registry(src), log)
 	if err != nil {
 		return nil, err
 	}
 	return p.start(ctx, log), nil
 }
 
-func newPusher(endpoint string, gatherer prometheus.Gatherer, log *slog.Logger) (*pusher, error) {
+func newPusher(endpoint, host string, gatherer prometheus.Gatherer, log *slog.Logger) (*pusher, error) {
 	u, err := url.Parse(endpoint)
 	if err != nil {
 		return nil, err
 	}
-	settings, err := readPushSettings(log)
+	settings, err := readPushSettings(host, log)
 	if err != nil {
 		return nil, err
 	}

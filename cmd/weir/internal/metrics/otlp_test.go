@@ -48,7 +48,7 @@ func oneOfEach() prometheus.Gatherer {
 
 func samplePusher(t *testing.T, url string) *pusher {
 	t.Helper()
-	p, err := newPusher(url, oneOfEach(), slog.New(slog.DiscardHandler))
+	p, err := newPusher(url, "", oneOfEach(), slog.New(slog.DiscardHandler))
 	must(t, err)
 	return p
 }

@@ -31,9 +31,9 @@ type pushSettings struct {
 // An environment reads variables. As the specification requires, it reports an invalid value and ignores it.
 type environment struct{ log *slog.Logger }
 
-func readPushSettings(log *slog.Logger) (pushSettings, error) {
+func readPushSettings(host string, log *slog.Logger) (pushSettings, error) {
 	env := environment{log}
-	resource, err := env.resource()
+	resource, err := env.resource(host)
 	if err != nil {
 		return pushSettings{}, err
 	}
@@ -141,11 +141,13 @@ func readRoots(file string) (*x509.CertPool, error) {
 	return roots, nil
 }
 
-// resource returns the attributes that describe this process.
-func (e environment) resource() (map[string]string, error) {
-	host, err := os.Hostname()
-	if err != nil {
-		return nil, err
+// resource returns the attributes that describe this process. An empty host stands for the machine's name.
+func (e environment) resource(host string) (map[string]string, error) {
+	if host == "" {
+		var err error
+		if host, err = os.Hostname(); err != nil {
+			return nil, err
+		}
 	}
 	attributes := map[string]string{"host.name": host}
 	if list := valueOf("OTEL_RESOURCE_ATTRIBUTES"); list != "" {

@@ -36,6 +36,8 @@ type Options struct {
 	Data  vfs.FS
 	Path  string // of Data
 	Codec *segment.Codec
+	// Hostname is the setting hostname.
+	Hostname string
 	// Since is inclusive, and Until is exclusive. A zero time is no bound.
 	Since, Until time.Time
 	// DeliveredTo, unless it is empty, names the sink whose undelivered records are left out.
@@ -92,7 +94,7 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.records = p.Numbers.Opening(instance)
+	p.records = p.Numbers.Opening(instance).OnHost(o.Hostname)
 	for _, dir := range listed {
 		p.Retains = p.Retains || dir.Horizon.Exists()
 		p.addShard(ctx, dir, undelivered[dir.Number])

@@ -1,0 +1,26 @@
+package daemon
+
+import (
+	"log/slog"
+
+	"github.com/weir-agent/weir/cmd/internal/service"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/unixsocket"
+)
+
+// repairModes takes back the permissions that other users have gained on weir's files, as they do with each mount of
+// a Kubernetes volume that has an fsGroup.
+func repairModes(cfg *config.Config, log *slog.Logger) {
+	service.Tighten(log, "wab.dir", cfg.WAB.Dir, cfg.OwnDirs()...)
+}
+
+// warnOfClosedSocket logs a directory that keeps out the users whom socket.mode lets in.
+func warnOfClosedSocket(cfg *config.Config, log *slog.Logger) {
+	if cfg.Socket.Mode == unixsocket.ModeOwner {
+		return
+	}
+	if dir := unixsocket.ClosedDir(cfg.Socket.Path); dir != "" {
+		log.Warn("other users cannot reach the socket by this path, whatever socket.mode says, because they may not "+
+			"enter a directory; set socket.path to a path outside it", "directory", dir)
+	}
+}
