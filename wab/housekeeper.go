@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync"
 	"syscall"
 	"time"
 
@@ -29,7 +30,10 @@ type housekeeper struct {
 	loader   loader
 	evidence *chain.Recorder // nil without Options.Attest
 
-	lastFailure time.Time
+	lastFailure     time.Time
+	retainedChecked time.Time
+
+	removing sync.Mutex // held by removeConfirmed, and taken by Log.Erase
 }
 
 // run repeats runOnce until the shard stops.
@@ -272,6 +276,8 @@ func (h *housekeeper) sealCopy(f *segmentFile) error {
 // removeConfirmed recycles or removes the segments before the stored cursor. A segment that waits for
 // room in the quarantine goes on waiting in the next run, so it does not make the shutdown fail.
 func (h *housekeeper) removeConfirmed(shutdown bool) (failed bool) {
+	h.removing.Lock()
+	defer h.removing.Unlock()
 	h.beginRetention()
 	failed = h.removeLeftovers()
 	h.mu.Lock()
@@ -370,7 +376,8 @@ func (h *housekeeper) nextToRemove(confirmed Position, skip map[*segmentFile]boo
 		case fate != stays && !skip[f]:
 			size := h.log.limits.segmentBytes.Load()
 			fits := f.size > size/2 && f.size <= size
-			wanted := h.writable && len(h.preparer.spare) < spareFiles && h.log.retained.Period() == 0
+			reuses := h.log.retained.Period() == 0 && h.log.erasures.Load() == 0
+			wanted := h.writable && len(h.preparer.spare) < spareFiles && reuses
 			return f, fate == reusable && fits && wanted
 		}
 	}

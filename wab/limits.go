@@ -83,6 +83,7 @@ func (p *preparer) retireOversized() {
 	}
 	p.beforeShrink()
 	p.beforeShrink = nil
+	p.retiredUpTo = p.lastNumber
 	if p.active != nil {
 		p.active.stopWriting()
 		p.active = nil

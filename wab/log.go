@@ -33,6 +33,7 @@ type Log struct {
 	progress *progress.Store
 	ownFS    io.Closer // set if Open created fs
 	retained *retained.Store
+	erasures atomic.Int32 // calls of Erase in progress; no file is reused meanwhile
 
 	used atomic.Int64 // record bytes in all listed segments
 }
@@ -66,6 +67,7 @@ func Open(dir string, opts Options) (*Log, error) {
 func (l *Log) open() error {
 	var err error
 	l.retained = retained.NewStore(l.fs, l.opts.Now)
+	l.retained.Lost = l.retainedLost
 	l.SetRetention(l.opts.Retention)
 	if l.folder, err = folder.Lock(reclaimableFS{l.fs, l.retained}, l.opts.RetryInterval); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -91,6 +92,9 @@ type Observer struct {
 	// Skipping is called each time that recovery or a reader meets damage, before it goes past it. Unlike the
 	// others, it may call the methods of a shard that do no I/O.
 	Skipping func(shard int, d segfile.Damage)
+	// RetainedLost is called when a retained segment goes before Options.Retention has passed: its space was needed,
+	// or, if missing is set, another program has removed its file.
+	RetainedLost func(shard int, address string, bytes int64, missing bool)
 }
 
 // Inclusive bounds of Options.
@@ -100,12 +104,7 @@ const (
 	MaxGroupBytes   = segment.MaxGroupBytes / 2
 )
 
-const (
-	defaultMaxBytes   = 10 << 30
-	capSharePercent   = 80
-	segmentsUnderACap = 8
-	quarantineShare   = 4
-)
+const quarantineShare = 4
 
 // Defaults returns the defaults that depend neither on the machine nor on other options.
 func Defaults() Options {
@@ -161,10 +160,10 @@ func (o Options) fill() (Options, error) {
 // that a backlog does not shrink the cap at the next start.
 func (o *Options) capBytes(space int64) {
 	if o.MaxBytes == 0 {
-		o.MaxBytes = min(defaultMaxBytes, space/100*capSharePercent)
+		o.MaxBytes = budget.DefaultMaxBytes(space)
 	}
 	setDefault(&o.QuarantineBytes, o.MaxBytes/quarantineShare)
-	o.SegmentBytes = max(MinSegmentBytes, min(o.SegmentBytes, o.MaxBytes/int64(segmentsUnderACap*o.Shards)))
+	o.SegmentBytes = max(MinSegmentBytes, min(o.SegmentBytes, budget.MaxSegmentBytes(o.MaxBytes, o.Shards)))
 	o.SegmentBytes = segment.SectorUp(o.SegmentBytes)
 }
 

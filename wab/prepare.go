@@ -27,6 +27,7 @@ type preparer struct {
 	err       error          // result of the last preparation
 	// beforeShrink is set while Shard.shrink is pending. It ends the group that is gathering.
 	beforeShrink func()
+	retiredUpTo  uint64 // the last segment number before the latest shrink
 }
 
 // run prepares segments until the shard stops.

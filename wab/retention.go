@@ -3,17 +3,10 @@ package wab
 import (
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
-)
-
-// Retained segments leave a share of the file system free, because other writers cannot ask for their space
-// (wab/README.md, "Retention").
-const (
-	reserveShare    = 10
-	maxReserveBytes = 1 << 30
-	reserveSegments = 2
 )
 
 // SetRetention changes Options.Retention. Segments that it no longer covers are deleted in the background. A
@@ -63,13 +56,22 @@ func (l *Log) trimRetained(size int64) {
 	if held == 0 {
 		return
 	}
-	allowed := l.limits.maxBytes.Load() - l.diskBytes()
-	if free, total, err := l.fs.Space(); err == nil && total > 0 {
-		forLog := max(l.limits.minFreeBytes.Load(), 0) + reserveSegments*l.limits.segmentBytes.Load()
-		reserve := max(forLog, min(total/reserveShare, maxReserveBytes))
-		allowed = min(allowed, held+free-reserve)
+	disk := budget.Disk{
+		MaxBytes: l.limits.maxBytes.Load(), MinFreeBytes: l.limits.minFreeBytes.Load(),
+		SegmentBytes: l.limits.segmentBytes.Load(), LogBytes: l.diskBytes(), RetainedBytes: held,
 	}
-	l.retained.Trim(allowed - size)
+	if free, total, err := l.fs.Space(); err == nil {
+		disk.Free = free
+		disk.Total = total
+	}
+	l.retained.Trim(disk.ForRetained() - size)
+}
+
+// retainedLost implements retained.Store.Lost.
+func (l *Log) retainedLost(s retained.Segment, missing bool) {
+	if f := l.opts.Observer.RetainedLost; f != nil {
+		f(s.Shard, s.Address(), s.Size, missing)
+	}
 }
 
 // createSegment is like segfile.Create, and takes the space from retained segments if necessary.
@@ -135,8 +137,13 @@ func (h *housekeeper) closeExpired() {
 	}
 }
 
-// expireRetained deletes the retained segments that are too old or take too much space.
+// expireRetained deletes the retained segments that are too old or take too much space, and notices those that
+// were removed.
 func (h *housekeeper) expireRetained() {
+	if time.Since(h.retainedChecked) >= maxCheckPause {
+		h.retainedChecked = time.Now()
+		h.log.retained.Verify(h.number)
+	}
 	h.log.trimRetained(0)
 	if err := h.log.retained.Expire(h.number); err != nil {
 		h.faults.Record("retain", err)

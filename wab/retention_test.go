@@ -213,3 +213,49 @@ func TestCrashAtEveryOperationWithRetention(t *testing.T) {
 	*retention = time.Hour
 	TestCrashAtEveryOperation(t)
 }
+
+func TestRemovedRetainedFilesAreNoticed(t *testing.T) {
+	for name, c := range map[string]struct {
+		files    []int // indexes among the four files: the horizon and segments 1 to 3
+		segments int64
+	}{
+		"the horizon": {[]int{0}, 0},
+		"the middle":  {[]int{2}, 1},
+		"the newest":  {[]int{3}, 1},
+		"all":         {[]int{0, 1, 2, 3}, 3},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfstest.NewDisk()
+			var missing atomic.Int64
+			log := openRetaining(t, disk, func(o *wab.Options) {
+				o.Observer.RetainedLost = func(_ int, _ string, bytes int64, isMissing bool) {
+					if isMissing {
+						missing.Add(bytes)
+					}
+				}
+			})
+			passSegments(t, log.Shards()[0], 4)
+			bytesBefore, sinceBefore := log.Retained()
+			all := slices.Sorted(slices.Values(files(t, disk, segfile.ShardDir(0), ".tmp")))
+			for _, i := range c.files {
+				if err := disk.Remove(all[i]); err != nil {
+					t.Fatal(err)
+				}
+			}
+			advance(10 * time.Second)
+			lost := c.segments * bytesBefore / 3
+			bytes, since := log.Retained()
+			if bytes != bytesBefore-lost || missing.Load() != lost || since.After(sinceBefore) != (lost > 0) {
+				t.Errorf("%s: %d of %d bytes since %v, and %d are missing", name, bytes, bytesBefore, since, missing.Load())
+			}
+			if shards, err := retained.List(disk); err != nil || !shards[0].Horizon.Exists() {
+				t.Errorf("%s: there is no horizon: %v", name, err)
+			}
+			closeLog(t, log)
+			log = openRetaining(t, disk, nil)
+			if _, since := log.Retained(); since.After(sinceBefore) != (lost > 0) {
+				t.Errorf("%s: after a restart, the log claims every record since %v", name, since)
+			}
+		})
+	}
+}

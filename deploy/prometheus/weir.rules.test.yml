@@ -218,3 +218,26 @@ tests:
             exp_annotations:
               summary: sink search on a has lost records that expired
               description: They were older than drain.max_age. Restore the endpoint. Then run weir acknowledge.
+  - name: retention is short only after a loss, and not while it is still filling
+    interval: 1m
+    input_series:
+      - series: 'weir_retention_seconds{instance="a"}'
+        values: "3600x40"
+      - series: 'weir_retention_reach_seconds{instance="a"}'
+        values: "84x29 3600x10"
+      - series: 'weir_retained_lost_bytes_total{instance="a", reason="evicted"}'
+        values: "0x10 1000x29"
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: WeirRetentionShort
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: WeirRetentionShort
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: a replay on a reaches back only 1m 24s
+              description: Retained records were deleted early. weir status says whether for space, or by another program.
+      - eval_time: 35m
+        alertname: WeirRetentionShort
+        exp_alerts: []

@@ -261,6 +261,17 @@ groups:
         annotations:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} uses a field that no recent record has"
           description: "Records are delivered without that value. weir status names the field."
+      # It lasts until a replay reaches back for the whole period again, or for a day after the last loss.
+      - alert: WeirRetentionShort
+        expr: >-
+          weir_retention_reach_seconds < weir_retention_seconds
+          and sum without (reason) (increase(weir_retained_lost_bytes_total[1d])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a replay on {{ $labels.instance }} reaches back only {{ $value | humanizeDuration }}"
+          description: "Retained records were deleted early. weir status says whether for space, or by another program."
       # These two watch the disk's record over time, which is not a state of weir.
       - alert: WeirDiskFails
         expr: increase(weir_failures_total{step=~"write|sync"}[15m]) > 0

@@ -136,6 +136,9 @@ func (c Config) checkCommand() *cobra.Command {
 		if *strict && len(loaded.Warnings()) > 0 {
 			return Usage(errors.New("--strict: the configuration has warnings: correct the settings above"))
 		}
+		if t, ok := cfg.(originTracker); ok {
+			t.NoteOrigin(src, loaded)
+		}
 		var effect strings.Builder
 		if c.Preview != nil {
 			if err := c.Preview(cfg, &effect); err != nil {
@@ -180,4 +183,9 @@ func (c Config) showCommand() *cobra.Command {
 		return errors.Join(w.Flush(), Usage(loaded.Err()))
 	}
 	return cmd
+}
+
+// originTracker is a configuration whose preview depends on where its values come from.
+type originTracker interface {
+	NoteOrigin(setting.Source, *setting.Loader)
 }

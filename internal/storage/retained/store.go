@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,10 @@ import (
 //
 // A failure to delete a file or to move a horizon stops nothing: Expire retries the step and returns its error.
 type Store struct {
+	// Lost is called for a segment that goes before its time: its space was needed, or its file is missing. It must
+	// not call the store.
+	Lost func(s Segment, missing bool)
+
 	fs      vfs.FS
 	now     func() time.Time
 	period  atomic.Int64
@@ -32,7 +37,7 @@ type Store struct {
 type Summary struct {
 	Bytes   int64
 	Oldest  int64 // the start of the oldest retained segment
-	Horizon int64 // the latest Horizon.Time
+	Horizon int64 // no segment with a later record is known to be gone
 }
 
 type shardFiles struct {
@@ -41,6 +46,8 @@ type shardFiles struct {
 	horizon  Horizon
 	stored   Horizon  // what the directory has
 	garbage  []string // files that are still to be deleted
+	// endMissing is when the file of horizon.Newest was found missing, in Unix nanoseconds, or 0.
+	endMissing int64
 }
 
 type keptSegment struct {
@@ -50,7 +57,7 @@ type keptSegment struct {
 
 // NewStore returns a store whose period is 0. now is the clock of the append times.
 func NewStore(fsys vfs.FS, now func() time.Time) *Store {
-	s := &Store{fs: fsys, now: now}
+	s := &Store{Lost: func(Segment, bool) {}, fs: fsys, now: now}
 	s.summary.Store(&Summary{})
 	return s
 }
@@ -149,6 +156,7 @@ func (s *Store) Keep(file string, seg Segment) (bool, error) {
 	}
 	s.syncNames(seg.Shard)
 	s.addLocked(sh, seg)
+	sh.endMissing = 0 // seg.Previous shows the gap from now on
 	s.publishLocked()
 	return true, nil
 }
@@ -159,18 +167,71 @@ func (s *Store) Expire(shard int) error {
 	defer s.mu.Unlock()
 	sh := s.shards[shard]
 	period := s.Period()
-	for len(sh.segments) > 0 {
-		oldest := sh.segments[0]
-		age := max(s.now().Sub(time.Unix(0, oldest.Last)), time.Since(oldest.seen))
-		if age < period {
-			break
-		}
+	for len(sh.segments) > 0 && s.ageOf(sh.segments[0]) >= period {
 		s.deleteOldestLocked(sh)
 	}
 	if period == 0 {
 		sh.horizon = Horizon{}
 	}
 	return s.flushLocked(sh)
+}
+
+func (s *Store) ageOf(seg keptSegment) time.Duration {
+	return max(s.now().Sub(time.Unix(0, seg.Last)), time.Since(seg.seen))
+}
+
+// Erase deletes a shard's segments up to the last one with a record from before until. A zero until means all.
+func (s *Store) Erase(shard int, until time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sh := s.shards[shard]
+	isErased := func(seg keptSegment) bool { return until.IsZero() || min(seg.First, seg.Last) < until.UnixNano() }
+	for slices.ContainsFunc(sh.segments, isErased) {
+		s.deleteOldestLocked(sh)
+	}
+	// Without the sync, a power cut could bring the files back.
+	return errors.Join(s.flushLocked(sh), s.fs.SyncDir(segfile.ShardDir(shard)))
+}
+
+// Verify forgets the segments of a shard whose files another program has removed. The next call of Expire restores a
+// missing horizon. Only the goroutine that calls Announce and Keep for the shard may call Verify.
+func (s *Store) Verify(shard int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sh := s.shards[shard]
+	if !sh.horizon.Exists() {
+		return
+	}
+	entries, err := s.fs.ReadDir(segfile.ShardDir(shard))
+	if err != nil {
+		return // a failed read proves nothing
+	}
+	present := map[uint64]bool{}
+	hasHorizon := false
+	for _, e := range entries {
+		if seg, ok := parseSegment(shard, e.Name); ok {
+			present[seg.Number] = true
+		}
+		hasHorizon = hasHorizon || e.Name == path.Base(sh.stored.path(shard))
+	}
+	if !hasHorizon {
+		sh.stored = Horizon{}
+	}
+	var kept []keptSegment
+	for _, seg := range sh.segments {
+		if present[seg.Number] {
+			kept = append(kept, seg)
+			continue
+		}
+		s.bytes -= seg.Size
+		s.Lost(seg.Segment, true)
+	}
+	sh.segments = kept
+	lacksNewest := sh.horizon.Newest >= sh.horizon.Oldest && !present[sh.horizon.Newest]
+	if lacksNewest && sh.endMissing == 0 {
+		sh.endMissing = s.now().UnixNano()
+	}
+	s.publishLocked()
 }
 
 // Trim deletes the oldest segments of any shard, until the others take at most limit bytes.
@@ -183,6 +244,9 @@ func (s *Store) Trim(limit int64) {
 			if len(sh.segments) > 0 && (oldest == nil || sh.segments[0].Last < oldest.segments[0].Last) {
 				oldest = sh
 			}
+		}
+		if seg := oldest.segments[0]; s.ageOf(seg) < s.Period() {
+			s.Lost(seg.Segment, false)
 		}
 		s.deleteOldestLocked(oldest)
 	}
@@ -264,10 +328,24 @@ func (s *Store) moveHorizon(shard int, from, to Horizon) error {
 func (s *Store) publishLocked() {
 	sum := Summary{Bytes: s.bytes}
 	for _, sh := range s.shards {
-		sum.Horizon = max(sum.Horizon, sh.horizon.Time)
+		sum.Horizon = max(sum.Horizon, sh.horizon.Time, sh.lastGap())
 		if len(sh.segments) > 0 && (sum.Oldest == 0 || sh.segments[0].First < sum.Oldest) {
 			sum.Oldest = sh.segments[0].First
 		}
 	}
 	s.summary.Store(&sum)
+}
+
+// lastGap returns a time after which no missing segment has a record, or 0 if none is missing.
+func (sh *shardFiles) lastGap() int64 {
+	end := sh.endMissing
+	before := uint64(0)
+	for _, seg := range sh.segments {
+		followsGap := seg.Previous >= sh.horizon.Oldest && seg.Previous > before
+		if followsGap {
+			end = max(end, seg.First)
+		}
+		before = seg.Number
+	}
+	return end
 }

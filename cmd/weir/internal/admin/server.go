@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
@@ -51,6 +52,11 @@ type Options struct {
 	Seal         func() error
 	Reload       func(context.Context) (ReloadResult, error)
 	Letters      []LetterStore
+	// Erase removes delivered and dropped records from the disk, like wab.Log.Erase. It waits that long for the
+	// backlog. Its error lists what is left.
+	Erase func(ctx context.Context, until time.Time, wait time.Duration) error
+	// Replays, if not nil, takes the reports of weir replay.
+	Replays *Replays
 	// Log has the names of the producers.
 	Log *wab.Log
 }
@@ -102,6 +108,8 @@ func (o Options) Handler(local bool) http.Handler {
 		o.letterRoutes(mux)
 		o.nameRoutes(mux)
 		o.balanceRoutes(mux)
+		o.replayRoutes(mux)
+		o.eraseRoutes(mux)
 		mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 		mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)

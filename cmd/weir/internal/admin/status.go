@@ -42,6 +42,7 @@ type Status struct {
 
 	Writers   Writers    `json:"writers"`
 	Retention *Retention `json:"retention,omitempty"` // nil if wab.retention is off
+	Replays   []Replay   `json:"replays,omitempty"`   // those that are running
 
 	Shards      []Shard     `json:"shards"`
 	Requeued    Drain       `json:"requeued"` // delivery of requeued dead letters to the first sink
@@ -67,6 +68,10 @@ type Retention struct {
 	Bytes   int64   `json:"bytes"`   // not part of Status.UsedBytes
 	// Since is the time from which every record is still on the disk. It is nil if there are no records.
 	Since *time.Time `json:"since,omitempty"`
+	// EvictedBytes and MissingBytes count the segments that went before their time, since startup: those whose space
+	// was needed, and those that another program removed.
+	EvictedBytes uint64 `json:"evicted_bytes,omitempty"`
+	MissingBytes uint64 `json:"missing_bytes,omitempty"`
 }
 
 // AvailableBytes returns the free space in the file system, plus the space that retained records give up on demand.
@@ -411,6 +416,8 @@ type Quarantine struct {
 type ReloadResult struct {
 	Changed     []string `json:"changed"`
 	NeedRestart []string `json:"need_restart"`
+	// Deletes describes the retained records that the new settings delete, if there are any.
+	Deletes string `json:"deletes,omitempty"`
 }
 
 // Letter is a dead letter as listed on the page. It omits the payload, which only the daemon's user

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/dropped"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/internal/units"
@@ -144,7 +145,11 @@ func countDropped(path, sink string, letters []record.Coordinate) error {
 		return err
 	}
 	defer dir.Close() // its files are synced
+	unlisted := dropped.Add(path, sink, letters)
 	all, err := inventory.Cursors(dir)
+	if unlisted != nil {
+		err = errors.Join(err, fmt.Errorf("list the dropped dead letters, so that a replay skips them: %w", unlisted))
+	}
 	if all[sink] == nil && sink == config.DefaultName {
 		sink = config.LogCursor
 	}

@@ -43,6 +43,7 @@ func newRoot(s streams) *cobra.Command {
 		{"Test the setup:", []*cobra.Command{newSink(s), newHealth(s), newReceive(s)}},
 		{"Operate:", []*cobra.Command{
 			newDrain(s), newDeadletter(s), newReplay(s), newReload(s), newOpen(s), newAcknowledge(s), newSecret(s),
+			newErase(s),
 		}},
 		{"Inspect stored data:", []*cobra.Command{newWhere(s), newSegment(s), newQuarantine(s), newName(s), newKey(s)}},
 	})

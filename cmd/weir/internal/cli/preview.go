@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
@@ -76,9 +77,10 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 	}
 	defer dir.Close() // read-only
 	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
+	lines, unmeasured := previewDeletion(dir, cfg)
 	codec, err := codecFor(dir, cfg)
 	if err != nil {
-		return nil, err
+		return lines, err
 	}
 	plan, err := inventory.NewPlan(dir, codec, nil, *cfg)
 	if _, unread := errors.AsType[*fs.PathError](err); unread { // the daemon's user may have more rights
@@ -123,7 +125,22 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 				n, name)
 		}
 	}
-	return lines, errors.Join(err, failed)
+	return lines, errors.Join(unmeasured, err, failed)
+}
+
+// previewDeletion says which retained records a start or a reload with cfg deletes.
+func previewDeletion(dir *vfs.Dir, cfg *config.Config) (lines []string, err error) {
+	if cfg.File == "" && !cfg.IsSet("wab.retention") {
+		return nil, nil // the daemon takes that for a forgotten --config, and keeps them
+	}
+	deletion, err := inventory.RetentionLoss(dir, &cfg.WAB, cfg.WAB.Retention, time.Now())
+	if deletion.Records > 0 {
+		return []string{fmt.Sprintf("weir deletes %v. No replay can send them afterwards", deletion)}, err
+	}
+	if cfg.WAB.Retention == 0 && inventory.Retains(dir) { // the count lags behind a running daemon
+		return []string{"weir deletes delivered records instead of retaining them, because wab.retention is off"}, err
+	}
+	return nil, err
 }
 
 // codecFor returns the codec for a data directory. It asks for the keys only if something is encrypted, since

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
+	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -25,6 +27,8 @@ import (
 const (
 	// sinceAll is the value of --since for every record that is still on the disk.
 	sinceAll = "all"
+	// allSources is the value of a bare --include-unrouted. No source can have that name.
+	allSources = "*"
 	// The defaults of replay.Delivery.
 	replayTimeout        = time.Minute
 	replayRefusalTimeout = 10 * time.Second
@@ -38,6 +42,10 @@ type replayFlags struct {
 	sink, to                    string
 	dryRun, stdout, undelivered bool
 	timeout                     time.Duration
+	unrouted                    []string
+	rate                        int
+	requestRate                 float64
+	ignoreBacklog               bool
 }
 
 func newReplay(s streams) *cobra.Command {
@@ -47,7 +55,8 @@ func newReplay(s streams) *cobra.Command {
 			"when a destination has lost data, or to backfill a new one. It reaches as far back as wab.retention " +
 			"keeps records. A destination that does not deduplicate by id stores duplicates. The command reads the " +
 			"data directory, so it must run as weir's user or root, and works while the daemon is running or " +
-			"stopped. Exits with status 1 if any part of the range was not replayed.",
+			"stopped. It slows down while the daemon's own delivery is behind, and warns if records stored before " +
+			"--since were delivered later. Exits with status 1 if any part of the range was not replayed.",
 		Example: `  weir replay --config weir.toml --since 2h --dry-run
   weir replay --config weir.toml --since "yesterday 22:00" --until 06:00 --sink orders
   weir replay --config weir.toml --since all --to warehouse.toml
@@ -61,9 +70,16 @@ func newReplay(s streams) *cobra.Command {
 	flags.StringVar(&f.sink, "sink", "", "name of the sink, if there are several")
 	flags.StringVar(&f.to, "to", "", "send to the sink of this configuration file instead; implies --include-undelivered")
 	flags.BoolVar(&f.stdout, "stdout", false, "print JSON lines instead of sending; implies --include-undelivered")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "read and count the records, and send nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "check the sink's settings, count the records, and send nothing")
 	flags.BoolVar(&f.undelivered, "include-undelivered", false,
 		"also send the records that are waiting, dead-lettered or given up")
+	flags.StringSliceVar(&f.unrouted, "include-unrouted", nil, "also send the records whose source no longer has a "+
+		"route, or with =SOURCE only those of that former source")
+	flags.Lookup("include-unrouted").NoOptDefVal = allSources
+	flags.IntVar(&f.rate, "rate", 0, "most records to send per second (default: drain.rate_limit)")
+	flags.Float64Var(&f.requestRate, "request-rate", 0,
+		"most requests to send per second, such as 5 or 0.5 (default: drain.request_rate_limit)")
+	flags.BoolVar(&f.ignoreBacklog, "ignore-backlog", false, "do not slow down while the daemon's delivery is behind")
 	flags.StringVar(&f.resume, "resume", "", "continue an incomplete replay, which prints this value")
 	flags.DurationVar(&f.timeout, "timeout", 0, "stop when attempts have failed for this long (default 1m, or 10s if "+
 		"the destination refuses the configuration or the remaining records)")
@@ -92,6 +108,11 @@ func newReplay(s streams) *cobra.Command {
 		if err != nil {
 			return command.Usage(err)
 		}
+		if !f.stdout {
+			if err := f.drainOptions(to).Check(); err != nil {
+				return command.Usage(fmt.Errorf("--rate or --request-rate: %w", err))
+			}
+		}
 		return f.run(cmd, s, &cfg, to, opts)
 	}
 	return cmd
@@ -111,19 +132,26 @@ func (f *replayFlags) options(flags *pflag.FlagSet, now time.Time) (o replay.Opt
 		return o, errors.New("--to chooses the destination, so it cannot be used with --stdout or --sink-url")
 	case flags.Changed("timeout") && f.timeout <= 0:
 		return o, fmt.Errorf("--timeout is %v; it must be positive", f.timeout)
+	case flags.Changed("rate") && f.rate <= 0:
+		return o, fmt.Errorf("--rate is %d; it must be positive", f.rate)
+	case flags.Changed("request-rate") && !(f.requestRate > 0):
+		return o, fmt.Errorf("--request-rate is %v; it must be positive", f.requestRate)
+	case flags.Changed("include-unrouted") && len(f.unrouted) == 0:
+		return o, errors.New("--include-unrouted is empty: name a source, or leave out the equals sign")
 	}
+	// Where a time has two readings, each bound takes the one that replays more.
 	if !strings.EqualFold(f.since, sinceAll) {
-		if o.Since, err = replay.ParseTime(f.since, now); err != nil {
+		if o.Since, _, err = replay.ParseTime(f.since, now); err != nil {
 			return o, fmt.Errorf("--since: %w", err)
 		}
 	}
 	if f.until != "" {
-		if o.Until, err = replay.ParseTime(f.until, now); err != nil {
+		if _, o.Until, err = replay.ParseTime(f.until, now); err != nil {
 			return o, fmt.Errorf("--until: %w", err)
 		}
 	}
 	if f.resume != "" {
-		if o.Resume, err = replay.ParseRemainder(f.resume); err != nil {
+		if o.Resume, err = parseResume(f.resume); err != nil {
 			return o, fmt.Errorf("--resume: %w", err)
 		}
 	}
@@ -139,8 +167,11 @@ func (f *replayFlags) options(flags *pflag.FlagSet, now time.Time) (o replay.Opt
 }
 
 func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to destination, o replay.Options) error {
-	ctx, stop := command.UntilSignal(cmd.Context())
+	ctx, hungUp, stop := untilSignalOrHangup(cmd.Context())
 	defer stop()
+	if !f.stdout {
+		defer surviveBrokenPipes()()
+	}
 	defer debug.SetGCPercent(debug.SetGCPercent(replayGCPercent))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(replayMemoryLimit))
 	dir, err := openOwnDataDir(cfg.WAB.Dir)
@@ -154,13 +185,21 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if o.Codec, err = cfg.WAB.Codec(); err != nil {
 		return err
 	}
-	if !f.undelivered && !f.stdout && f.to == "" {
-		o.DeliveredTo = to.sink.Name
+	if to.sink != nil && f.to == "" {
+		o.Sink = to.sink.Name
+	}
+	o.Routing = to.routing(f.unrouted)
+	o.OnlyDelivered = !f.undelivered && !f.stdout && f.to == ""
+	if o.OnlyDelivered {
 		if err := storeCursors(ctx, cfg); err != nil {
 			return err
 		}
 	}
 	plan, err := replay.NewPlan(ctx, o)
+	var earlier *replay.Earlier
+	if err == nil {
+		earlier, err = replay.FindEarlier(ctx, o)
+	}
 	if ctx.Err() != nil {
 		return errors.New("interrupted before anything was sent: run the same command again")
 	}
@@ -168,8 +207,9 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 		return err
 	}
 	f.printPlan(s.err, plan, to, o)
+	printEarlier(s.err, earlier)
 	meter := newReplayMeter(s, f.stdout)
-	result, err := f.execute(ctx, s, plan, to, meter.show)
+	result, err := f.execute(ctx, s, adminSocket(cfg), plan, to, meter.show)
 	meter.clear()
 	if err != nil {
 		return err
@@ -180,38 +220,61 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if len(o.Codec.Missing()) > 0 && len(result.Problems) > 0 {
 		result.Problems = append(result.Problems, "a key is missing: pass a configuration that has it; see weir key list")
 	}
-	return f.printResult(cmd, s, plan, result, o)
+	// After a hangup, nobody may see the output.
+	next := f.continuation(cmd, o, result.Remainder, hungUp() || meter.unread)
+	if !f.dryRun && len(plan.Missing) == 0 { // what is missing may come back, and is not in the new remainder
+		removeResume(f.resume)
+	}
+	return f.printResult(s, plan, result, o, next)
 }
 
-func (f *replayFlags) execute(ctx context.Context, s streams, plan *replay.Plan, to destination,
+func (f *replayFlags) execute(ctx context.Context, s streams, socket string, plan *replay.Plan, to destination,
 	progress func(replay.Progress),
 ) (replay.Result, error) {
-	sources := to.sources(plan.Numbers)
+	if f.dryRun && !f.stdout {
+		if err := errors.Join(to.check(), plan.CheckDelivery()); err != nil {
+			return replay.Result{}, err
+		}
+	}
 	if f.dryRun {
-		return plan.Count(ctx, sources, progress), nil
+		return plan.Count(ctx, progress), nil
 	}
 	if f.stdout {
-		return plan.Print(ctx, s.out, sources, progress), nil
+		return plan.Print(ctx, s.out, progress), nil
 	}
 	sink, err := to.open()
 	if err != nil {
 		return replay.Result{}, err
 	}
+	daemon, unlink := linkToDaemon(ctx, socket, to)
+	defer unlink()
 	delivery := replay.Delivery{
-		Sink: sink, Drain: to.config.DrainOf(to.sink), Progress: progress,
-		Timeout: replayTimeout, RefusalTimeout: replayRefusalTimeout,
+		Sink: sink, Drain: f.drainOptions(to), Timeout: replayTimeout, RefusalTimeout: replayRefusalTimeout,
+		Progress: func(p replay.Progress) {
+			progress(p)
+			daemon.noteProgress(p)
+		},
+	}
+	if !f.ignoreBacklog {
+		delivery.Behind = daemon.behind.Load
 	}
 	if f.timeout > 0 {
 		delivery.Timeout = f.timeout
 		delivery.RefusalTimeout = f.timeout
 	}
-	delivery.Drain.SourceSet = sources
-	delivery.Drain.RetryAfterMax = to.sink.MaxRetryAfter()
 	result, err := plan.Deliver(ctx, delivery)
 	if closeErr := sink.Close(); closeErr != nil {
 		result.Problems = append(result.Problems, "close the sink: "+closeErr.Error())
 	}
 	return result, err
+}
+
+func (f *replayFlags) drainOptions(to destination) drain.Options {
+	o := to.config.DrainOf(to.sink)
+	o.RetryAfterMax = to.sink.MaxRetryAfter()
+	o.RateLimit = cmp.Or(f.rate, o.RateLimit)
+	o.RequestRateLimit = cmp.Or(f.requestRate, o.RequestRateLimit)
+	return o
 }
 
 // openOwnDataDir opens a data directory for its owner or root, whatever its permissions allow.

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -13,8 +14,10 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
 	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/sinks"
 )
 
 // printPlan says what is about to happen, while the user can still interrupt it.
@@ -40,12 +43,43 @@ func (f *replayFlags) printPlan(w io.Writer, plan *replay.Plan, to destination, 
 	if len(plan.Missing) > 0 {
 		fmt.Fprintln(w, "warning: a part of the range is not available; continuing with the rest")
 	}
+	if plan.Rerouted {
+		fmt.Fprintln(w, "note: the sink's routes have changed since some of the records were delivered, and the "+
+			"replay follows the current routes")
+	}
+	for _, source := range slices.Sorted(maps.Keys(plan.Unrouted)) {
+		fmt.Fprintf(w, "skipping %s of source %s: the route that they were stored with no longer exists. If they are "+
+			"for this sink, pass --include-unrouted=%s\n", units.Count(plan.Unrouted[source], "record"),
+			sinks.CleanReason(source), shellWord(sinks.CleanReason(source)))
+	}
+	if o.Resume == nil {
+		printUnfinished(w, o.Path)
+	}
 }
 
-// printResult returns an error unless the whole range was replayed.
-func (f *replayFlags) printResult(cmd *cobra.Command, s streams, plan *replay.Plan, r replay.Result,
-	o replay.Options,
-) error {
+// printEarlier says that --since may be too late.
+func printEarlier(w io.Writer, e *replay.Earlier) {
+	if e == nil {
+		return
+	}
+	const unknown = "weir cannot know whether earlier records were still waiting at the start of the range, because "
+	fmt.Fprintln(w, map[history.Cause]string{
+		history.InBacklog: "warning: earlier records were still waiting in a backlog at the start of the range.",
+		history.InQueue:   "warning: " + unknown + "the dead-letter queue or the quarantine held records then.",
+		history.NoSamples: "warning: " + unknown + "its history of the backlog does not reach back that far.",
+		history.BetweenSamples: "note: " + unknown + "it samples the backlog only every " +
+			units.FormatDuration(history.Step) + ".",
+	}[e.Cause])
+	safe := sinceAll
+	if !e.Safe.IsZero() {
+		safe = e.Safe.Format(time.RFC3339)
+	}
+	fmt.Fprintf(w, "  This replay leaves them out. If the destination lost what it received from then on, as after a "+
+		"restore, the safe start is --since=%s\n", safe)
+}
+
+// printResult returns an error unless the whole range was replayed. next is the command that continues.
+func (f *replayFlags) printResult(s streams, plan *replay.Plan, r replay.Result, o replay.Options, next string) error {
 	records := units.Count(r.Records, "record")
 	switch {
 	case f.dryRun:
@@ -58,7 +92,7 @@ func (f *replayFlags) printResult(cmd *cobra.Command, s streams, plan *replay.Pl
 	printUndelivered(s.err, plan.Undelivered)
 	problems := slices.Concat(plan.Missing, r.Problems)
 	if len(problems) == 0 && len(r.Remainder) == 0 {
-		rangeIsEmpty := r.Records == 0 && plan.Undelivered == replay.Undelivered{}
+		rangeIsEmpty := r.Records == 0 && len(plan.Unrouted) == 0 && plan.Undelivered == replay.Undelivered{}
 		if rangeIsEmpty && !o.Since.IsZero() {
 			fmt.Fprintln(s.err, "warning: no record matches. Check the dates and the time zone; "+
 				"weir status shows how far back a replay reaches")
@@ -69,8 +103,8 @@ func (f *replayFlags) printResult(cmd *cobra.Command, s streams, plan *replay.Pl
 	for _, text := range problems {
 		fmt.Fprintln(s.err, " ", text)
 	}
-	if len(r.Remainder) > 0 && !f.dryRun {
-		fmt.Fprintf(s.err, "To continue with the records that are left, run:\n  %s\n", continuation(cmd, o, r.Remainder))
+	if next != "" {
+		fmt.Fprintf(s.err, "To continue with the records that are left, run:\n  %s\n", next)
 	}
 	return command.ErrSilent
 }
@@ -91,8 +125,24 @@ func printUndelivered(w io.Writer, u replay.Undelivered) {
 	}
 }
 
-// continuation returns the command line for the remainder. Its times are absolute, so that the range does not move.
-func continuation(cmd *cobra.Command, o replay.Options, left replay.Remainder) string {
+// continuation returns the command line for the remainder, or "" if there is nothing to continue. It saves the
+// remainder in a file if that is long, or if save is set.
+func (f *replayFlags) continuation(cmd *cobra.Command, o replay.Options, left replay.Remainder, save bool) string {
+	if len(left) == 0 || f.dryRun {
+		return ""
+	}
+	base := commandWithoutResume(cmd, o)
+	ranges := left.String()
+	if save || len(ranges) > maxInlineResume {
+		if line, err := saveResume(o.Path, base, left); err == nil { // otherwise a long line is better than none
+			return line
+		}
+	}
+	return base + " --resume=" + ranges
+}
+
+// commandWithoutResume repeats the command line. Its times are absolute, so that the range does not move.
+func commandWithoutResume(cmd *cobra.Command, o replay.Options) string {
 	words := []string{cmd.CommandPath()}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
@@ -111,7 +161,7 @@ func continuation(cmd *cobra.Command, o replay.Options, left replay.Remainder) s
 			words = append(words, "--"+f.Name+"="+shellWord(value))
 		}
 	})
-	return strings.Join(append(words, "--resume="+left.String()), " ")
+	return strings.Join(words, " ")
 }
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
@@ -130,6 +180,8 @@ type replayMeter struct {
 	interval  time.Duration
 	due       time.Time
 	lastError string
+	yielded   bool // it has said why the replay is slow
+	unread    bool // a write to out has failed
 }
 
 func newReplayMeter(s streams, printsRecords bool) *replayMeter {
@@ -151,7 +203,12 @@ func (m *replayMeter) show(p replay.Progress) {
 		m.lastError = p.LastError
 		fmt.Fprintln(m.out, "retrying:", p.LastError)
 	}
-	fmt.Fprintf(m.out, "progress: %d%%, %s", p.Percent(), units.Count(p.Records, "record"))
+	if p.Yielding && !m.yielded {
+		m.yielded = true
+		fmt.Fprintln(m.out, "slowing down while the daemon's own delivery is behind; --ignore-backlog turns this off")
+	}
+	_, err := fmt.Fprintf(m.out, "progress: %d%%, %s", p.Percent(), units.Count(p.Records, "record"))
+	m.unread = err != nil
 	if !m.inPlace {
 		fmt.Fprintln(m.out)
 	}
@@ -169,9 +226,30 @@ func describeRetention(r *admin.Retention, now time.Time) string {
 		return "off; set wab.retention to keep delivered records"
 	}
 	period := units.FormatDuration(time.Duration(r.Seconds * float64(time.Second)))
-	if r.Since == nil {
-		return "no records; retention " + period
+	lost := ""
+	if r.EvictedBytes > 0 {
+		lost += "; " + units.RoundSize(int64(r.EvictedBytes)) + " deleted early for space"
 	}
-	return fmt.Sprintf("back to %s (%s ago); retention %s, %s", r.Since.Format(time.RFC3339),
-		units.RoundTime(now.Sub(*r.Since)), period, units.RoundSize(r.Bytes))
+	if r.MissingBytes > 0 {
+		lost += "; " + units.RoundSize(int64(r.MissingBytes)) + " removed by another program"
+	}
+	if r.Since == nil {
+		return "no records; retention " + period + lost
+	}
+	return fmt.Sprintf("back to %s (%s ago); retention %s, %s%s", r.Since.Format(time.RFC3339),
+		units.RoundTime(max(now.Sub(*r.Since), 0)), period, units.RoundSize(r.Bytes), lost)
+}
+
+// describeReplay returns the status line of a running replay.
+func describeReplay(r admin.Replay, now time.Time) string {
+	to := "another destination"
+	if r.Sink != "" {
+		to = "sink " + r.Sink
+	}
+	text := fmt.Sprintf("to %s for %s: %d%%, %s", to, units.RoundTime(max(now.Sub(r.Started), 0)), r.Percent,
+		units.Count(r.Records, "record"))
+	if r.Yielding {
+		text += "; slowed down for live records"
+	}
+	return text
 }

@@ -3,12 +3,20 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -16,6 +24,8 @@ import (
 type destination struct {
 	config *config.Config
 	sink   *config.Sink
+	// foreign means that config is not the daemon's, so it need not define the sources.
+	foreign bool
 }
 
 func (f *replayFlags) destination(cfg *config.Config) (destination, error) {
@@ -37,13 +47,15 @@ func (f *replayFlags) destination(cfg *config.Config) (destination, error) {
 		err = fmt.Errorf("sink %s delivers to a hub or a broker, which would drop the replay as duplicates: run weir "+
 			"replay at the last hop, the weir that delivers to the destination. To send from here directly, use --to",
 			sink.Name)
-	case sink.Unchosen() && !f.dryRun:
+	case sink.Unchosen():
 		err = errors.New("no sink is configured, and a replay does not write to the daemon's default file: pass the " +
-			"daemon's --config or --sink-url, another sink with --to, or --stdout")
-	case sink.Type == "discard" && !f.dryRun:
-		err = fmt.Errorf("sink %s discards its records: use --to, --stdout or --dry-run", sink.Name)
+			"daemon's --config or --sink-url, another sink with --to, or --stdout. To count the records, " +
+			"pass --stdout --dry-run")
+	case sink.Type == "discard":
+		err = fmt.Errorf("sink %s discards its records: use --to or --stdout. To count the records, pass "+
+			"--stdout --dry-run", sink.Name)
 	}
-	return destination{cfg, sink}, err
+	return destination{config: cfg, sink: sink, foreign: f.to != ""}, err
 }
 
 // chooseSink never chooses several sinks, because those that lost nothing would get duplicates.
@@ -64,20 +76,91 @@ func chooseSink(all []*config.Sink, name string) (*config.Sink, error) {
 	return nil, fmt.Errorf("--sink: there is no sink named %q; the configuration has %s", name, strings.Join(names, ", "))
 }
 
-func (d destination) sources(numbers config.Numbers) record.SourceSet {
+// routing returns replay.Options.Routing. included is the value of --include-unrouted.
+func (d destination) routing(included []string) func(config.Route) config.Routing {
 	if d.sink == nil {
-		return record.SourceSet{}
+		return nil
 	}
-	return d.config.SourcesFor(d.sink, numbers)
+	return func(r config.Route) config.Routing {
+		routing := config.Unrouted
+		if d.foreign || d.config.HasSource(r.Source) {
+			routing = d.config.RoutingOf(d.sink, r)
+		}
+		isIncluded := slices.Contains(included, allSources) || slices.Contains(included, r.Source)
+		if routing == config.Unrouted && isIncluded {
+			return config.Routed
+		}
+		return routing
+	}
+}
+
+// isSink reports whether a sink of the daemon delivers to d.
+func (d destination) isSink(s *admin.SinkState) bool {
+	if d.foreign {
+		return s.Type == d.sink.Type && s.Target == d.sink.Target()
+	}
+	return s.Name == d.sink.Name
 }
 
 func (d destination) open() (sinks.Sink, error) {
 	sink, err := d.sink.OpenForReplay()
+	return sink, d.explain(err)
+}
+
+// check returns the error that open would, and changes nothing.
+func (d destination) check() error {
+	if d.sink.Type == "file" {
+		if err := checkOutputFile(d.sink.Target()); err != nil {
+			return d.explain(fmt.Errorf("sink.file.path: %w", err))
+		}
+		return nil
+	}
+	sink, err := d.open() // the other sinks connect at their first delivery
+	if err != nil {
+		return err
+	}
+	return sink.Close()
+}
+
+func (d destination) explain(err error) error {
 	if errors.Is(err, vfs.ErrLocked) {
-		return nil, fmt.Errorf("nothing was replayed, because the daemon or another replay is writing %s: use --stdout, "+
+		return fmt.Errorf("nothing was replayed, because the daemon or another replay is writing %s: use --stdout, "+
 			"or --to with another file", d.sink.Target())
 	}
-	return sink, err
+	return err
+}
+
+// checkOutputFile checks what the file sink needs. Opening that sink would create the file and its lock.
+func checkOutputFile(path string) error {
+	dir, err := userdir.OpenShared(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer dir.Close() // nothing was written
+	name := filepath.Base(path)
+	var held io.Closer
+	if _, err = os.Lstat(path + ".lock"); err == nil {
+		held, err = dir.Lock(name + ".lock")
+	}
+	if err := closeOrCheckCreation(held, err, filepath.Dir(path)); err != nil {
+		return err
+	}
+	held, err = dir.Open(name)
+	return closeOrCheckCreation(held, err, filepath.Dir(path))
+}
+
+// closeOrCheckCreation takes the result of opening a file in dir. A missing file is no error if it can be created.
+func closeOrCheckCreation(file io.Closer, err error, dir string) error {
+	if err == nil {
+		return file.Close()
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := unix.Access(dir, unix.W_OK); err != nil {
+		return fmt.Errorf("create a file in %s: %w", dir, err)
+	}
+	return nil
 }
 
 // duplicateWarning says what happens to the records that the destination still has, or "" if it skips them.

@@ -219,9 +219,12 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
 	fmt.Fprintf(w, "replay\t%s\n", describeRetention(st.Retention, now))
+	for _, r := range st.Replays {
+		fmt.Fprintf(w, "replaying\t%s\n", describeReplay(r, now))
+	}
 	queue := st.DeadLetters
 	parked := queue.Parked + queue.Requeued
-	fmt.Fprintf(w, "dead letters\t%d dead, %d parked; %s of %s\n", queue.Records-parked, parked, humanSize(queue.Bytes),
+	fmt.Fprintf(w, "DLQ contents\t%d dead, %d parked; %s of %s\n", queue.Records-parked, parked, humanSize(queue.Bytes),
 		humanSize(queue.MaxBytes))
 	fmt.Fprintf(w, "quarantine\t%s, %s; %s\n", units.Count(st.Quarantine.Reports, "report"),
 		humanSize(st.Quarantine.Kept), units.Count(st.Quarantine.Torn, "torn write"))
@@ -422,6 +425,9 @@ func newReload(s streams) *cobra.Command {
 			fmt.Fprintf(s.out, "changed: %s\n", strings.Join(res.Changed, ", "))
 		} else if len(res.NeedRestart) == 0 {
 			fmt.Fprintln(s.out, "nothing to change in the configuration; any failed delivery is retried now")
+		}
+		if res.Deletes != "" {
+			fmt.Fprintf(s.out, "the change deletes %s\n", res.Deletes)
 		}
 		if len(res.NeedRestart) > 0 {
 			fmt.Fprintf(s.out, "changed in the configuration, needs a restart: %s\n",

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -144,8 +145,10 @@ func printFound(s streams, found locate.Result, asJSON bool) error {
 		fmt.Fprintln(s.err, "more records match: give more text, or raise --limit")
 	}
 	if len(found.Records) == 0 {
-		return errors.New("cannot know: no such record is on this disk. It was never stored here, or it was removed " +
-			"after every sink had got it or given it up. weir status says whether any were given up")
+		return errors.New("cannot know: no such record is among the readable records of the log, the retained " +
+			"segments and the dead-letter queues. It was never stored here, or every sink has got it or given it up; " +
+			"weir status says whether any were given up.\nnot searched: dropped dead letters, reused files and " +
+			"damaged data, which may still hold its bytes. weir erase removes or reports those")
 	}
 	return nil
 }
@@ -154,6 +157,7 @@ func printWhere(out io.Writer, r *locate.Record) {
 	fmt.Fprintln(out, sinks.CleanReason(r.Segment), r.Index)
 	if r.ID != "" {
 		fmt.Fprintf(out, "  %s\n  %q\n", r.ID, r.Start)
+		fmt.Fprintf(out, "  stored %s\n", r.Stored.Format(time.RFC3339))
 	}
 	for _, f := range r.Sinks {
 		head := fmt.Sprintf("  sink %s: ", f.Sink)

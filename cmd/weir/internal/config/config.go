@@ -99,9 +99,14 @@ func Load(src setting.Source) (Config, error) {
 	var c Config
 	l := setting.Load(&c, src)
 	c.Warnings = l.Warnings()
+	c.NoteOrigin(src, l)
+	return c, l.Err()
+}
+
+// NoteOrigin sets File, and what IsSet needs.
+func (c *Config) NoteOrigin(src setting.Source, l *setting.Loader) {
 	c.File = src.File
 	c.loader = l
-	return c, l.Err()
 }
 
 // LoadWithoutDelivery is Load for commands that deliver nothing. It ignores faults in the sinks'

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/dropped"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -80,8 +81,13 @@ func (d *Daemon) closeFormerAccounts(plan *inventory.Plan, former cursors) {
 }
 
 // dropping implements admin.LetterStore.Dropping.
-func (v *delivery) dropping(letters []record.Coordinate) error {
+func (v *delivery) dropping(dataPath string, letters []record.Coordinate) error {
 	v.account.Leaving(tally.Dropped, letters)
+	v.listingDrops.Lock()
+	defer v.listingDrops.Unlock()
+	if err := dropped.Add(dataPath, v.name, letters); err != nil { // dropping letters may be the way to free space
+		v.log.Warn("cannot list the dropped dead letters; a replay may send some of them", "error", err)
+	}
 	return nil
 }
 

@@ -36,6 +36,7 @@ import (
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -57,6 +58,8 @@ type Options struct {
 // Daemon is a weir instance. New acquires its resources, and Run serves and then releases them.
 type Daemon struct {
 	assumedRetention time.Duration // see keepRetainedRecords
+	retainedLoss     retainedLoss
+	erasing          sync.Mutex // held by erase
 
 	log          *slog.Logger
 	unlimited    *slog.Logger // not rate-limited, for lines that repeat on purpose
@@ -104,6 +107,7 @@ type Daemon struct {
 	limits      limits
 	damage      account.Damage
 	journal     condition.Journal
+	replays     admin.Replays
 
 	reloads  chan reloadRequest
 	reloaded chan struct{} // capacity 1; wakes tend
@@ -194,9 +198,11 @@ func (d *Daemon) open(cfg config.Config) error {
 	}
 	d.keepRetainedRecords(&cfg)
 	former := storedCursors(cfg.WAB.Dir)
+	deletes := d.predictDeletion(&cfg)
 	if d.wab, err = wab.Open(cfg.WAB.Dir, d.wabOptions(cfg)); err != nil {
 		return service.Foreign("wab.dir", service.InUse(err, "weir", cfg.WAB.Dir))
 	}
+	d.logDeletion(deletes)
 	if d.data, err = d.keepOpen(userdir.OpenPrivate(cfg.WAB.Dir)); err != nil {
 		return err
 	}
@@ -234,6 +240,8 @@ func (d *Daemon) open(cfg config.Config) error {
 		Seal:         d.seal,
 		Reload:       d.Reload,
 		Letters:      d.letters(),
+		Replays:      &d.replays,
+		Erase:        d.erase,
 		Log:          d.wab,
 	}
 	cfg.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
@@ -287,7 +295,8 @@ func (d *Daemon) pause(sink string, yes bool) bool {
 func (d *Daemon) letters() []admin.LetterStore {
 	all := slices.Clone(d.removed)
 	for _, v := range d.deliveries {
-		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead, Dropping: v.dropping})
+		dropping := func(letters []record.Coordinate) error { return v.dropping(d.config().WAB.Dir, letters) }
+		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead, Dropping: dropping})
 	}
 	return all
 }

@@ -38,6 +38,8 @@ type delivery struct {
 	overLimit  chan struct{} // capacity 1; signaled when the backlog is over its limit
 	sentJSON   atomic.Bool   // without a configured Content-Type
 
+	listingDrops sync.Mutex // held during dropped.Add
+
 	mu        sync.Mutex
 	drain     *drain.Drain    // guarded by mu
 	sink      sinks.Sink      // guarded by mu

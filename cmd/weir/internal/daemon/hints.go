@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"slices"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
 	"github.com/weir-agent/weir/sinks"
@@ -43,4 +46,13 @@ func (d *Daemon) hints(s *config.Sink, v *delivery) (all []string) {
 		all = append(all, "No sink is chosen, and "+d.unreadConfig)
 	}
 	return all
+}
+
+// replayHints keeps an operator from blaming the endpoint for the load of a replay.
+func replayHints(running []admin.Replay, sink string) []string {
+	if !slices.ContainsFunc(running, func(r admin.Replay) bool { return r.Sink == sink }) {
+		return nil
+	}
+	return []string{"A replay is sending to this endpoint too. If live records are late, interrupt the replay, and " +
+		"continue it with --rate or --request-rate"}
 }

@@ -82,6 +82,11 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 	d.mu.Unlock()
 	d.logHints(&plan.Config)
 	d.tune(plan.Config)
+	if slices.ContainsFunc(plan.Changed, func(key string) bool { return strings.HasPrefix(key, "wab.") }) {
+		_ = d.storeCursors() // so that the count is up to date; the log reports a failure
+		res.Deletes = d.predictDeletion(&plan.Config)
+		d.logDeletion(res.Deletes)
+	}
 	d.applyLimits(&plan.Config)
 	defer signal(d.reloaded)
 	d.sources.WatchCertificates(plan.Config.CertificateFiles())

@@ -1,11 +1,11 @@
 package daemon
 
 import (
-	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 )
 
@@ -35,6 +35,41 @@ func lastRunRetained(path string) bool {
 		return false
 	}
 	defer dir.Close() // read only
-	shards, _ := retained.List(dir)
-	return slices.ContainsFunc(shards, func(s retained.Shard) bool { return s.Horizon.Exists() })
+	return inventory.Retains(dir)
+}
+
+// predictDeletion describes the retained records that the limits of cfg delete. It returns "" if there are none.
+func (d *Daemon) predictDeletion(cfg *config.Config) string {
+	dir, err := userdir.OpenPrivate(cfg.WAB.Dir)
+	if err != nil {
+		return "" // the log reports it
+	}
+	defer dir.Close()                                                                   // read only
+	deletion, _ := inventory.RetentionLoss(dir, &cfg.WAB, d.retention(cfg), time.Now()) // the same
+	if deletion.Records == 0 {
+		return ""
+	}
+	return deletion.String()
+}
+
+func (d *Daemon) logDeletion(deletes string) {
+	if deletes != "" {
+		d.unlimited.Warn("the configuration deletes retained records, so no replay can send them", "deletes", deletes)
+	}
+}
+
+// retainedLoss has the counters of admin.Retention.
+type retainedLoss struct{ evicted, missing atomic.Uint64 }
+
+// noteRetainedLost implements wab.Observer.RetainedLost.
+func (d *Daemon) noteRetainedLost(_ int, address string, bytes int64, missing bool) {
+	if missing {
+		total := d.retainedLoss.missing.Add(uint64(bytes))
+		d.log.Warn("another program removed a retained segment, so no replay can send its records; exclude the data "+
+			"directory from cleanup jobs", "file", address, "bytes", bytes, "bytes_since_startup", total)
+		return
+	}
+	total := d.retainedLoss.evicted.Add(uint64(bytes))
+	d.log.Warn("deleted a retained segment before wab.retention had passed, because its space was needed; raise "+
+		"wab.max_bytes or free disk space", "file", address, "bytes", bytes, "bytes_since_startup", total)
 }

@@ -31,7 +31,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	st := admin.Status{
 		Version: d.version, Started: d.started, Socket: cfg.Socket.Path, DataDir: cfg.WAB.Dir,
 		UsedBytes: d.wab.UsedBytes(), MaxBytes: d.wab.MaxBytes(), LowSpace: d.wab.LowSpace(),
-		Producers: d.producers(),
+		Producers: d.producers(), Replays: d.replays.List(),
 	}
 	if owner && cfg.File != "" {
 		st.ConfigFile, _ = filepath.Abs(cfg.File) // empty if the working directory is gone
@@ -39,7 +39,10 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	d.sources.Describe(&st)
 	if period := d.retention(&cfg); period > 0 {
 		bytes, since := d.wab.Retained()
-		st.Retention = &admin.Retention{Seconds: period.Seconds(), Bytes: bytes, Since: timeOrNil(since)}
+		st.Retention = &admin.Retention{
+			Seconds: period.Seconds(), Bytes: bytes, Since: timeOrNil(since),
+			EvictedBytes: d.retainedLoss.evicted.Load(), MissingBytes: d.retainedLoss.missing.Load(),
+		}
 	}
 	// Both stay 0 if the file system does not report them.
 	st.FreeBytes, st.DiskBytes, _ = d.data.Space()
@@ -70,7 +73,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 			state.OrderedBy = ""
 		}
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
-		state.Hints = d.hints(s, d.deliveries[i])
+		state.Hints = append(d.hints(s, d.deliveries[i]), replayHints(st.Replays, s.Name)...)
 		if reason := d.holds[s.Name]; reason != "" {
 			showHold(&state, reason)
 		}

@@ -101,6 +101,9 @@ func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
 	if failing {
 		state |= history.Failing
 	}
+	if st.DeadLetters.Records > 0 || len(st.RemovedSinks) > 0 || st.Quarantine.Unreadable > 0 {
+		state |= history.Queued
+	}
 	if !t.started {
 		state |= history.Started
 	}

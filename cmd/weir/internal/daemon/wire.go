@@ -40,7 +40,8 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 			Recovered: func(shard int, step string) {
 				d.log.Info("log operation recovered", "shard", shard, "step", step)
 			},
-			Skipping: d.damage.Skipping,
+			Skipping:     d.damage.Skipping,
+			RetainedLost: d.noteRetainedLost,
 			Damaged: func(shard int, dmg segfile.Damage) {
 				if dmg.Unreadable {
 					d.log.Error("skipped unreadable records; they are delivered once they can be read", "shard", shard,

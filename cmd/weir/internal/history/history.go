@@ -66,6 +66,7 @@ const (
 	Started  = 1 // the first sample after startup
 	Refusing = 2 // records were refused
 	Failing  = 4 // deliveries failed
+	Queued   = 8 // a dead-letter queue or the quarantine held records; only for DeliveredBefore
 )
 
 // Values holds the names of a sample's values, as used in the API.
@@ -145,7 +146,7 @@ func (h *History) Add(now time.Time, s Sample) error {
 	defer h.mu.Unlock()
 	h.put(at, s)
 	h.unwritten = append(h.unwritten, i)
-	repeats := s == h.latest && s[State] == 0 // an outage must be known after a crash
+	repeats := s == h.latest && int(s[State])&^Queued == 0 // an outage must be known after a crash
 	h.latest = s
 	if repeats && len(h.unwritten) < maxUnwritten {
 		return nil
@@ -197,7 +198,9 @@ func (h *History) Since(from, now time.Time) []Point {
 	defer h.mu.Unlock()
 	for at := first; at <= now.Unix()/int64(Step/time.Second); at++ {
 		if i := at % slots; int64(h.at[i]) == at {
-			out = append(out, Point{time.Unix(at*int64(Step/time.Second), 0), h.ring[i]})
+			s := h.ring[i]
+			s[State] = float32(int(s[State]) &^ Queued)
+			out = append(out, Point{time.Unix(at*int64(Step/time.Second), 0), s})
 		}
 	}
 	return out

@@ -92,3 +92,9 @@ func Instance(fsys vfs.FS) (uint64, error) {
 	id, _ := strconv.ParseUint(string(digits), 16, 64) // 0 matches no cursor, as a new id would not
 	return id, nil
 }
+
+// Synced returns the last record of a shard that its stored cursor proves to be synced.
+func Synced(fsys vfs.FS, shard int) segfile.Position {
+	log, _, _ := cursors(fsys, shard) // an unreadable cursor proves nothing
+	return log.Synced
+}

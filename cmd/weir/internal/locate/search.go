@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
@@ -45,6 +46,8 @@ type Record struct {
 	ID    string `json:"id,omitempty"`
 	Start string `json:"start,omitempty"`
 	Sinks []Fate `json:"sinks"`
+	// Stored is when this weir stored it. It is zero if there is no ID.
+	Stored time.Time `json:"stored,omitzero"`
 
 	place
 	source  record.Source // if there is an ID
@@ -141,7 +144,7 @@ func (s *search) match(stored *record.Record) *Record {
 	text := content(first)
 	r := &Record{
 		Segment: first.Segment, Index: first.Index, ID: first.ID.String(),
-		Start: string(text[:min(len(text), startBytes)]),
+		Start: string(text[:min(len(text), startBytes)]), Stored: stored.Appended,
 		place: at, source: stored.Source, letters: map[string]Fate{},
 	}
 	s.found[at] = r

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -66,6 +67,13 @@ var series = []seriesDef{
 	{"weir_build_info", "Always 1; the labels hold the version and the commit.", []string{"version", "commit"}},
 	{"weir_start_time_seconds", "Start time, in Unix seconds.", nil},
 	{"weir_used_bytes", "Total size of the segments on disk.", nil},
+	{"weir_retention_seconds", "The setting wab.retention; 0 if retention is off.", nil},
+	{"weir_retention_reach_seconds", "How far back a replay finds every record; 0 if there are none.", nil},
+	{"weir_retained_bytes", "Size of the retained segments, which weir_used_bytes excludes.", nil},
+	{
+		"weir_retained_lost_bytes_total", "Retained segments that went before wab.retention had passed: evicted for " +
+			"space, or missing because another program removed them.", []string{"reason"},
+	},
 	{"weir_max_bytes", "Effective size limit of the write-ahead log (WAL).", nil},
 	{"weir_low_space", "1 if appends are refused because the file system has too little free space.", nil},
 	{"weir_writers", "Producers, files and idempotency keys that weir tracks for deduplication.", nil},
@@ -254,6 +262,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	count("weir_maybe_duplicate_records_total", st.Writers.MaybeDuplicate)
 	gauge("weir_max_bytes", float64(st.MaxBytes))
 	gauge("weir_low_space", flag(st.LowSpace))
+	collectRetention(cmp.Or(st.Retention, &admin.Retention{}), gauge, count)
 	for i := range st.Shards {
 		collectShard(&st.Shards[i], gauge, count)
 	}
@@ -461,4 +470,18 @@ func flag(b bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+func collectRetention(r *admin.Retention, gauge func(string, float64, ...string),
+	count func(string, uint64, ...string),
+) {
+	reach := time.Duration(0)
+	if r.Since != nil {
+		reach = max(time.Since(*r.Since), 0)
+	}
+	gauge("weir_retention_seconds", r.Seconds)
+	gauge("weir_retention_reach_seconds", reach.Seconds())
+	gauge("weir_retained_bytes", float64(r.Bytes))
+	count("weir_retained_lost_bytes_total", r.EvictedBytes, "evicted")
+	count("weir_retained_lost_bytes_total", r.MissingBytes, "missing")
 }

@@ -19,7 +19,7 @@ import (
 const (
 	pollInterval = 10 * time.Millisecond
 	// maxRefusedBytes limits the temporary dead-letter queue.
-	maxRefusedBytes = 64 << 20
+	maxRefusedBytes = 1 << 30
 )
 
 // Delivery configures Plan.Deliver.
@@ -29,6 +29,9 @@ type Delivery struct {
 	// Timeout is how long attempts may fail without any progress. RefusalTimeout replaces it for failures that
 	// rarely end by themselves: the endpoint refuses the configuration, or all records that are left.
 	Timeout, RefusalTimeout time.Duration
+	// Behind, unless it is nil, reports whether the daemon's delivery to the same destination is late. The replay
+	// then slows down. Behind must not block.
+	Behind func() bool
 	// Progress is called many times a second.
 	Progress func(Progress)
 }
@@ -40,11 +43,12 @@ func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
 	}
 	refused, remove, err := p.openTemporaryQueue()
 	if err != nil {
-		return Result{}, fmt.Errorf("create a directory for rejected records: %w; set TMPDIR to a writable one", err)
+		return Result{}, err
 	}
 	defer remove()
 	to.Drain.Linger = -1 // no more records will come
 	to.Drain.MaxAge = 0  // they are old on purpose
+	to.Drain.SourceSet = p.routings.candidates()
 	to.Drain.OpenRecord = p.records.ForFields()
 	d, err := drain.New(p.shards, p.records.Wrap(to.Sink), refused, to.Drain)
 	if err != nil {
@@ -73,6 +77,19 @@ func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
 	return p.complete(r), err
 }
 
+// CheckDelivery returns the error that would keep Deliver from starting.
+func (p *Plan) CheckDelivery() error {
+	if len(p.shards) == 0 {
+		return nil
+	}
+	_, remove, err := p.openTemporaryQueue()
+	if err != nil {
+		return err
+	}
+	remove()
+	return nil
+}
+
 // openTemporaryQueue returns the dead-letter queue of this run. It is encrypted like the log.
 func (p *Plan) openTemporaryQueue() (store *deadletter.Store, remove func(), err error) {
 	const pattern = "weir-replay-"
@@ -81,7 +98,7 @@ func (p *Plan) openTemporaryQueue() (store *deadletter.Store, remove func(), err
 		path, err = os.MkdirTemp(p.opts.Path, pattern)
 	}
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, fmt.Errorf("create a directory for rejected records: %w; set TMPDIR to a writable one", err)
 	}
 	dir, err := vfs.OpenDir(path)
 	if err != nil {
@@ -98,7 +115,7 @@ func (p *Plan) openTemporaryQueue() (store *deadletter.Store, remove func(), err
 // observation sums up the state of the drain.
 type observation struct {
 	delivered, itemsDiscarded uint64
-	failures                  uint64
+	attempts, failures        uint64
 	lastError                 string
 	atEnd                     bool // every record was delivered or is in the queue
 	retriesLeft               bool // the drain will retry records in the queue
@@ -117,8 +134,9 @@ func (p *Plan) observe(d *drain.Drain, refused *deadletter.Store) (o observation
 	for _, s := range append(stats.Shards, stats.Requeued) {
 		o.delivered += s.Delivered
 		o.itemsDiscarded += s.ItemsDiscarded
+		o.attempts += s.Attempts
 		o.failures += s.Failures
-		o.refusing = o.refusing || s.State >= drain.Held
+		o.refusing = o.refusing || s.State >= drain.Held && s.State != drain.Paused
 		if s.LastErrorAt.After(lastErrorAt) {
 			lastErrorAt = s.LastErrorAt
 			o.lastError = s.LastError
@@ -132,6 +150,8 @@ func (p *Plan) await(ctx context.Context, d *drain.Drain, refused *deadletter.St
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var before observation
+	var yield yielder
+	paused := false
 	var failingSince time.Time // zero unless an attempt has failed since the last delivery
 	for {
 		select {
@@ -154,13 +174,22 @@ func (p *Plan) await(ctx context.Context, d *drain.Drain, refused *deadletter.St
 		}
 		before = now
 
-		progress := Progress{Records: now.delivered, Percent: p.percent}
+		behind := to.Behind != nil && to.Behind()
+		pause := yield.shouldPause(behind, now.attempts, time.Now())
+		if pause && !paused {
+			d.Pause()
+		} else if paused && !pause {
+			d.Resume()
+		}
+		paused = pause
+
+		progress := Progress{Records: now.delivered, Percent: p.percent, Yielding: behind}
 		if !failingSince.IsZero() {
 			progress.LastError = now.lastError
 			failingFor := time.Since(failingSince)
 			// Only a new failure ends the wait, so a long Retry-After is obeyed.
 			failedTooLong := failedAgain && failingFor >= to.Timeout
-			refusedTooLong := now.refusing && failingFor >= to.RefusalTimeout
+			refusedTooLong := now.refusing && !paused && failingFor >= to.RefusalTimeout
 			if failedTooLong || refusedTooLong {
 				return
 			}

@@ -6,6 +6,7 @@
 //
 //	a record in the range                       is
 //	that the sink has finished, or never had    sent, if the sink's routes take it
+//	whose route is in doubt                     skipped, and counted in Plan.Unrouted
 //	that waits in the sink's backlog            left to the daemon, and counted in Plan.Undelivered
 //	in the sink's dead-letter queue             the same
 //	that the sink gave up                       the same
@@ -40,8 +41,13 @@ type Options struct {
 	Hostname string
 	// Since is inclusive, and Until is exclusive. A zero time is no bound.
 	Since, Until time.Time
-	// DeliveredTo, unless it is empty, names the sink whose undelivered records are left out.
-	DeliveredTo string
+	// Sink, unless it is empty, names the daemon's sink that the replay is for.
+	Sink string
+	// OnlyDelivered leaves out the records that the daemon has not delivered to Sink.
+	OnlyDelivered bool
+	// Routing, unless it is nil, says which records are for the destination. Unrouted ones are sent only if the
+	// cursor of Sink proves that the daemon routed them to it.
+	Routing func(config.Route) config.Routing
 	// Resume, unless it is nil, limits the replay to what an earlier one has left.
 	Resume Remainder
 }
@@ -54,11 +60,17 @@ type Plan struct {
 	// Missing describes each part of the range that is not available.
 	Missing     []string
 	Undelivered Undelivered
+	// Unrouted counts the records that are skipped for lack of a route, by source.
+	Unrouted map[string]uint64
+	// Rerouted means that the sink's routes have changed since some of the records were delivered.
+	Rerouted bool
 
-	opts    Options
-	window  window
-	records *opening.Table
-	shards  []*shard
+	routings *routings
+	torn     map[string]bool
+	opts     Options
+	window   window
+	records  *opening.Table
+	shards   []*shard
 }
 
 // window is a range of append times in Unix nanoseconds. until is exclusive.
@@ -67,10 +79,23 @@ type window struct{ since, until int64 }
 // overlaps reports whether any time from first to last is in w.
 func (w window) overlaps(first, last int64) bool { return last >= w.since && first < w.until }
 
-// NewPlan finds the records that o selects. It scans only the active segments and those at the ends of the range.
+// NewPlan finds the records that o selects. It reads them all only if some may be unrouted.
 func NewPlan(ctx context.Context, o Options) (*Plan, error) {
+	p, err := selectRecords(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range p.shards {
+		p.countUnrouted(ctx, s)
+		p.Rerouted = p.Rerouted || s.selected[0].From.Before(s.past.changed)
+	}
+	return p, ctx.Err()
+}
+
+// selectRecords scans only the active segments and those at the ends of the range.
+func selectRecords(ctx context.Context, o Options) (*Plan, error) {
 	o.Data = retained.FollowRenames(o.Data)
-	p := &Plan{opts: o, window: window{math.MinInt64, math.MaxInt64}}
+	p := &Plan{opts: o, window: window{math.MinInt64, math.MaxInt64}, Unrouted: map[string]uint64{}}
 	if !o.Since.IsZero() {
 		p.window.since = o.Since.UnixNano()
 	}
@@ -82,7 +107,11 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 		return nil, fmt.Errorf("%s is not a data directory that this user can read: %w", o.Path, err)
 	}
 	// The cursors come first, so that the listing has every segment before them.
-	undelivered, err := readUndelivered(o)
+	cursors, err := readCursors(o)
+	if err != nil {
+		return nil, err
+	}
+	undelivered, err := readUndelivered(o, cursors)
 	if err != nil {
 		return nil, err
 	}
@@ -95,16 +124,21 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	p.records = p.Numbers.Opening(instance).OnHost(o.Hostname)
+	p.routings = newRoutings(p.Numbers, o.Routing)
+	p.torn = readTornWrites(o.Data)
 	for _, dir := range listed {
 		p.Retains = p.Retains || dir.Horizon.Exists()
-		p.addShard(ctx, dir, undelivered[dir.Number])
+		p.addShard(ctx, dir, undelivered[dir.Number], pastRoutesOf(cursors[dir.Number]))
 	}
 	p.Missing = shorten(p.Missing)
 	return p, ctx.Err()
 }
 
-func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered undeliveredRanges) {
-	s := &shard{number: dir.Number, data: p.opts.Data, codec: p.opts.Codec, wanted: tally.Ranges{everything()}}
+func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered undeliveredRanges, past pastRoutes) {
+	s := &shard{
+		number: dir.Number, data: p.opts.Data, codec: p.opts.Codec, wanted: tally.Ranges{everything()},
+		routings: p.routings, past: past, torn: p.torn, synced: inventory.Synced(p.opts.Data, dir.Number),
+	}
 	if p.opts.Resume != nil {
 		s.wanted = p.opts.Resume[dir.Number]
 	}
@@ -175,6 +209,7 @@ type Progress struct {
 	Records   uint64        // as in Result
 	Percent   func() uint64 // takes a pass over the plan
 	LastError string        // while delivery is failing
+	Yielding  bool          // it is slowed down, because the daemon is behind
 }
 
 func (p *Plan) percent() uint64 {

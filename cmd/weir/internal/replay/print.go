@@ -19,23 +19,23 @@ const (
 	batchBytes   = 1 << 20
 )
 
-// Count reads the records of these sources, and sends nothing.
-func (p *Plan) Count(ctx context.Context, sources record.SourceSet, progress func(Progress)) Result {
-	return p.copyTo(ctx, sinks.Discard{}, sources, progress)
+// Count reads the records, and sends nothing.
+func (p *Plan) Count(ctx context.Context, progress func(Progress)) Result {
+	return p.copyTo(ctx, sinks.Discard{}, progress)
 }
 
-// Print writes the records of these sources as the file sink does, one shard after the other.
-func (p *Plan) Print(ctx context.Context, out io.Writer, sources record.SourceSet, progress func(Progress)) Result {
-	return p.copyTo(ctx, p.records.Wrap(&lineSink{out: out}), sources, progress)
+// Print writes the records as the file sink does, one shard after the other.
+func (p *Plan) Print(ctx context.Context, out io.Writer, progress func(Progress)) Result {
+	return p.copyTo(ctx, p.records.Wrap(&lineSink{out: out}), progress)
 }
 
 // copyTo needs no drain, because a retry cannot help these sinks.
-func (p *Plan) copyTo(ctx context.Context, to sinks.Sink, sources record.SourceSet, progress func(Progress)) Result {
+func (p *Plan) copyTo(ctx context.Context, to sinks.Sink, progress func(Progress)) Result {
 	var r Result
 	var err error
 	for _, s := range p.shards {
 		reader := s.NewReader(s.selected[0].From)
-		reader.OnlySet(sources)
+		reader.OnlySet(p.routings.candidates())
 		for err == nil && ctx.Err() == nil && !s.atEnd() {
 			err = s.copyBatch(context.WithoutCancel(ctx), reader, to, &r)
 			progress(Progress{Records: r.Records, Percent: p.percent})
@@ -55,7 +55,9 @@ func (s *shard) copyBatch(ctx context.Context, reader *wab.Reader, to sinks.Sink
 		return err
 	}
 	var positions locator
-	batch = slices.DeleteFunc(batch, func(stored record.Record) bool { return !s.selected.Has(positions.of(&stored)) })
+	batch = slices.DeleteFunc(batch, func(stored record.Record) bool {
+		return !s.takes(stored.Source, positions.of(&stored))
+	})
 	var outcomes []sinks.Outcome
 	if len(batch) > 0 {
 		outcomes = to.Deliver(ctx, sinks.Batch{Shard: s.number, Records: batch, Attempt: 1})

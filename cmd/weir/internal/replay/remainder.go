@@ -10,10 +10,6 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// maxRemainderRanges keeps a Remainder short enough for a command line. Beyond it, a shard's last range also covers
-// records that were replayed.
-const maxRemainderRanges = 64
-
 // rangeFormat has a shard, and the segment and index of a range's start and end.
 const rangeFormat = "%d:%d.%d-%d.%d"
 
@@ -45,10 +41,10 @@ func ParseRemainder(text string) (Remainder, error) {
 		if !wellFormed || shard < 0 || shard >= wab.MaxShards || !r.From.Before(r.To) {
 			return nil, fmt.Errorf("%.40q is not a range of records: copy the whole command that weir replay printed", part)
 		}
-		if len(all[shard]) == maxRemainderRanges {
-			return nil, fmt.Errorf("shard %d has more than %d ranges", shard, maxRemainderRanges)
-		}
-		all[shard] = tally.Union(all[shard], []wab.Range{r})
+		all[shard] = append(all[shard], r)
+	}
+	for shard, ranges := range all {
+		all[shard] = tally.Union(ranges)
 	}
 	return all, nil
 }

@@ -105,7 +105,7 @@ func (r *rig) plan(o Options) *Plan {
 // print returns the sorted ids of a plan, and all that is reported as not replayed.
 func (r *rig) print(p *Plan) (ids []string, problems string) {
 	var out bytes.Buffer
-	result := p.Print(r.Context(), &out, record.SourceSet{}, func(Progress) {})
+	result := p.Print(r.Context(), &out, func(Progress) {})
 	for line := range bytes.Lines(out.Bytes()) {
 		var printed struct{ ID string }
 		head, _, _ := bytes.Cut(line, []byte(","))
@@ -330,7 +330,8 @@ func TestARecentRangeReadsNoOlderSegmentAndWritesNothing(t *testing.T) {
 		r.inj.Record(vfstest.ReadAt | vfstest.Mutating)
 		r.want(r.plan(Options{Since: r.acked[38].Appended}), "", r.acked[38:])
 		for _, op := range r.inj.Log() {
-			if op.Kind != vfstest.ReadAt || op.Name != "instance" && op.Name != r.file(10) {
+			isNeeded := slices.Contains([]string{"instance", "shard_00/cursor", r.file(10)}, op.Name)
+			if op.Kind != vfstest.ReadAt || !isNeeded {
 				r.Errorf("the replay did %v", op)
 			}
 		}

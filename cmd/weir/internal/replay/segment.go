@@ -64,6 +64,9 @@ func (f *segmentFile) measure(file vfs.File) (err error) {
 	if f.extent.Unusable {
 		return errors.New("its header and all its groups are corrupt or unreadable")
 	}
+	if f.isActive() && f.shard.synced.Segment <= f.Number {
+		f.extent.CutAtTear(f.syncedRecords(), size) // as recovery will
+	}
 	if f.extent.Records > 0 && !f.Retained {
 		f.First = f.extent.First
 		f.Last = f.extent.Last
@@ -120,7 +123,8 @@ func (f *segmentFile) lostItsEnd() bool {
 	}
 	// A segment that was retired after a failed write never gets a footer, but it has its last group.
 	hasLastGroup := f.Retained && f.extent.Records > 0 && f.extent.Last >= f.Last
-	return !hasLastGroup || f.extent.Tail.Begun
+	hasBadTail := f.extent.Tail.Begun && !f.isTorn(segfile.Describe(f.Address(), f.extent.Tail, 0, nil))
+	return !hasLastGroup || hasBadTail
 }
 
 // indexes returns the positions of the records from first up to, but not including, end.
@@ -149,6 +153,9 @@ func (f *segmentFile) Open() (vfs.File, error) {
 }
 
 func (f *segmentFile) Report(_ vfs.File, d segfile.Damage) {
+	if f.isTorn(&d) {
+		return
+	}
 	f.shard.noteUnread(f, f.indexes(d.FirstIndex, d.FirstIndex+uint64(max(d.Lost, 0))), d.Reason)
 }
 

@@ -25,6 +25,10 @@ type shard struct {
 	wanted   tally.Ranges   // everything, or what Options.Resume has
 	files    []*segmentFile // those with selected records
 	selected tally.Ranges   // no range spans segments
+	routings *routings
+	past     pastRoutes
+	torn     map[string]bool // see readTornWrites
+	synced   wab.Position    // see inventory.Synced
 
 	mu       sync.Mutex
 	cursor   wab.Position
@@ -38,7 +42,7 @@ type unreadRecords struct {
 	reason    string // for the first of them
 }
 
-func (s *shard) wants(r wab.Range) bool { return len(intersect(tally.Ranges{r}, s.wanted)) > 0 }
+func (s *shard) wants(r wab.Range) bool { return s.wanted.Overlaps(r) }
 
 func (s *shard) end() wab.Position { return s.selected[len(s.selected)-1].To }
 
@@ -59,8 +63,8 @@ func (s *shard) Await(ctx context.Context, pos wab.Position) error {
 
 func (s *shard) NewReader(from wab.Position) *wab.Reader { return segfile.NewReader(s, from) }
 
-// Received makes the drain skip the records that are not selected.
-func (s *shard) Received(_ record.Source, pos wab.Position) bool { return !s.selected.Has(pos) }
+// Received makes the drain skip the records that are not part of the replay.
+func (s *shard) Received(source record.Source, pos wab.Position) bool { return !s.takes(source, pos) }
 
 func (*shard) Rewound(wab.Position) bool { return true }
 
@@ -149,7 +153,7 @@ func (s *shard) problems() (all []string) {
 	return all
 }
 
-// remainder returns a few ranges that cover every selected record that was not replayed.
+// remainder returns ranges that cover every selected record that was not replayed, and none that was.
 func (s *shard) remainder() tally.Ranges {
 	passed := s.passed()
 	s.mu.Lock()
@@ -165,10 +169,5 @@ func (s *shard) remainder() tally.Ranges {
 	}
 	// left has a range for each segment. The next plan drops what lies between them again.
 	hull := tally.Ranges{{From: left[0].From, To: left[len(left)-1].To}}
-	left = intersect(hull.Without(replayed), s.wanted)
-	if len(left) > maxRemainderRanges {
-		left = left[:maxRemainderRanges]
-		left[len(left)-1].To = hull[0].To
-	}
-	return left
+	return intersect(hull.Without(replayed), s.wanted)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/dropped"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -16,7 +17,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Undelivered counts the records in the range that Options.DeliveredTo leaves out. Waiting and GivenUp include
+// Undelivered counts the records in the range that Options.OnlyDelivered leaves out. Waiting and GivenUp include
 // records that are routed to other sinks.
 type Undelivered struct{ Waiting, DeadLetters, GivenUp uint64 }
 
@@ -36,27 +37,41 @@ func (u *Undelivered) remove(selected tally.Ranges, r undeliveredRanges) tally.R
 	return selected
 }
 
-// readUndelivered returns the ranges by shard. There are none for a sink that the daemon has not run with.
-func readUndelivered(o Options) (map[int]undeliveredRanges, error) {
-	if o.DeliveredTo == "" {
+// readCursors returns the cursors of o.Sink by shard. There are none for a sink that the daemon has not run with.
+func readCursors(o Options) (map[int]cursorfile.State, error) {
+	if o.Sink == "" {
 		return nil, nil
 	}
 	bySink, err := inventory.Cursors(o.Data)
-	if err != nil {
+	if err != nil && o.OnlyDelivered {
 		return nil, fmt.Errorf("read the cursors: %w", err)
 	}
-	cursors, ok := bySink[o.DeliveredTo]
-	if !ok && o.DeliveredTo == config.DefaultName {
+	cursors, ok := bySink[o.Sink]
+	if !ok && o.Sink == config.DefaultName {
 		cursors = bySink[config.LogCursor]
+	}
+	return cursors, nil
+}
+
+// readUndelivered returns the ranges by shard.
+func readUndelivered(o Options, cursors map[int]cursorfile.State) (map[int]undeliveredRanges, error) {
+	if !o.OnlyDelivered {
+		return nil, nil
 	}
 	letters, err := readLetters(o)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the dead letters: %w", err)
 	}
+	// A letter is in this list before it leaves the queue, so in this order none is missed.
+	drops, err := dropped.Read(o.Path, o.Sink)
+	if err != nil {
+		return nil, err
+	}
 	all := map[int]undeliveredRanges{}
 	for shard, cursor := range cursors {
 		all[shard] = undeliveredRanges{
-			waiting: waiting(cursor), deadLetters: tally.Union(letters[shard]), givenUp: givenUp(cursor),
+			waiting: waiting(cursor), deadLetters: tally.Union(letters[shard]),
+			givenUp: tally.Union(givenUp(cursor), drops[shard]),
 		}
 	}
 	return all, nil
@@ -81,7 +96,7 @@ func givenUp(cursor cursorfile.State) tally.Ranges {
 }
 
 func readLetters(o Options) (map[int][]wab.Range, error) {
-	dir, err := vfs.OpenDir(filepath.Join(o.Path, config.DeadLetterDir(o.DeliveredTo)))
+	dir, err := vfs.OpenDir(filepath.Join(o.Path, config.DeadLetterDir(o.Sink)))
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,7 @@ func TestRecordsDeliveredAheadOfTheCursorAreReplayed(t *testing.T) {
 		s.ConfirmRanges(at(1), nil, []wab.Range{{From: at(2), To: at(4)}})
 		r.must(s.StoreCursor())
 
-		plan := r.plan(Options{DeliveredTo: config.DefaultName})
+		plan := r.plan(Options{Sink: config.DefaultName, OnlyDelivered: true})
 		r.want(plan, "", records[:1], records[2:4])
 		if want := (Undelivered{Waiting: 2}); plan.Undelivered != want {
 			r.Errorf("left out: %+v, want %+v", plan.Undelivered, want)

@@ -1,0 +1,103 @@
+//go:build linux
+
+package operations
+
+import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+// filesWith searches the bytes of the data directory.
+func (s *site) filesWith(text string) (names []string) {
+	s.t.Helper()
+	s.must(filepath.WalkDir(s.path("data"), func(name string, e fs.DirEntry, err error) error {
+		var content []byte
+		if err == nil && e.Type().IsRegular() {
+			content, err = os.ReadFile(name)
+		}
+		if bytes.Contains(content, []byte(text)) {
+			names = append(names, name)
+		}
+		if errors.Is(err, fs.ErrNotExist) { // the daemon has renamed it, so look again
+			names = s.filesWith(text)
+			return filepath.SkipAll
+		}
+		return err
+	}))
+	return names
+}
+
+func TestErasureLeavesNoBytes(t *testing.T) {
+	for name, c := range map[string]struct {
+		retention string
+		sinks     map[string][]string
+	}{
+		"retained":  {"24h", map[string][]string{"default": nil}},
+		"reused":    {"", map[string][]string{"default": nil}},
+		"two sinks": {"24h", map[string][]string{"a": nil, "b": nil}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, c.sinks)
+			s.retention = c.retention
+			s.shards = 2
+			s.start()
+			for _, source := range sourceNames {
+				s.push(source, "secret", 400, 0)
+				s.push(source, "secret", 20, 5000)
+			}
+			dropped := strings.Fields(s.track("bad secret"))[2]
+			s.track("bad but kept")
+			s.push("socket", "good", 5, 10)
+			s.run("drain wait")
+			s.run("segment seal")
+			s.push("socket", "good", 5, 10) // into a reused file, without overwriting all of it
+			s.run("drain wait")
+			s.run("deadletter drop --yes " + dropped)
+			s.expect(false, "erase", "pass --yes")
+			if len(s.filesWith("secret")) == 0 {
+				t.Fatal("there is nothing to erase")
+			}
+
+			s.run("erase --yes", "erased every", "kept")
+			if left := s.filesWith("secret"); len(left) > 0 {
+				t.Errorf("the record is still in %q", left)
+			}
+			s.expect(false, "where secret", "not searched")
+			s.run("deadletter export", "bad but kept")
+			s.track("later")
+			s.run("drain wait")
+			s.restart()
+			if st := s.look(); st.Quarantine.Reports > 0 || st.Sinks[0].Balance.Unknown > 0 {
+				t.Errorf("the erasure has left damage: %+v", st.Conditions)
+			}
+		})
+	}
+}
+
+func TestErasureKeepsWaitingAndLaterRecords(t *testing.T) {
+	t.Parallel()
+	s := newRetainingSite(t, map[string][]string{"default": nil})
+	s.start()
+	s.track("secret")
+	s.run("drain wait")
+	s.run("erase --yes --until 1h")
+	stored := regexp.MustCompile(`stored (\S+)`).FindStringSubmatch(s.run("where secret", "delivered"))[1]
+
+	s.answer("default", 503)
+	s.track("waiting")
+	s.expect(false, "erase --yes --timeout 200ms --until "+stored, "incomplete", "has yet to get")
+	if left := s.filesWith("secret"); len(left) > 0 {
+		t.Errorf("the record is still in %q", left)
+	}
+	s.answer("default", 0)
+	s.until("the waiting record", func(admin.Status) bool { return s.has("default", "waiting") })
+}

@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/replay"
+	"github.com/weir-agent/weir/internal/units"
+)
+
+const defaultEraseWait = 30 * time.Second
+
+func newErase(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "erase", Short: "Remove delivered and dropped records from the disk",
+		Long: "Deletes every file of the data directory that may hold a delivered or dropped record: retained " +
+			"segments, files that are kept for reuse, and old files of the dead-letter queue. Those records can no " +
+			"longer be replayed. Records that are waiting, parked or dead are kept. The daemon must be running, and " +
+			"keeps accepting records. Without --yes, the command only reports what it would delete. Exits with " +
+			"status 1 if a file that may hold such a record is left.",
+		Example: "  weir erase\n  weir erase --yes\n  weir erase --until 2026-12-29T14:00:06Z --yes",
+	}
+	yes := cmd.Flags().Bool("yes", false, "confirm the deletion, which cannot be undone")
+	untilText := cmd.Flags().String("until", "",
+		"keep the retained segments that have only later records; weir where shows when a record was stored")
+	wait := cmd.Flags().Duration("timeout", defaultEraseWait, "how long to wait for the delivery of the backlog")
+	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
+		if *wait <= 0 {
+			return command.Usage(fmt.Errorf("--timeout is %v; it must be positive", *wait))
+		}
+		query := url.Values{"wait": {wait.String()}}
+		scope := "every delivered or dropped record"
+		if cmd.Flags().Changed("until") {
+			_, until, err := replay.ParseTime(*untilText, time.Now())
+			if err != nil {
+				return command.Usage(fmt.Errorf("--until: %w", err))
+			}
+			// weir where prints whole seconds, and its time must cover the record.
+			query.Set("until", until.Truncate(time.Second).Add(time.Second).Format(time.RFC3339))
+			scope += " stored until " + until.Format(time.RFC3339)
+		}
+		st, err := c.status(ctx)
+		if err != nil {
+			return err
+		}
+		if !*yes {
+			return command.Usage(previewErase(&st, scope))
+		}
+		c.http.Timeout = 0 // rewriting a large dead-letter queue takes as long as it takes
+		if _, err := c.request(ctx, http.MethodPost, "/api/v1/erase?"+query.Encode(), nil); err != nil {
+			return err
+		}
+		fmt.Fprintln(s.out, "erased", scope)
+		if after, err := c.status(ctx); err == nil && after.DeadLetters.Records > 0 {
+			fmt.Fprintf(s.out, "kept %s; to erase one, drop it and run weir erase again\n", after.DeadLetters.Describe())
+		}
+		return nil
+	})
+	return cmd
+}
+
+func previewErase(st *admin.Status, scope string) error {
+	if st.Retention != nil {
+		scope += fmt.Sprintf(", with up to %s of retained segments", units.RoundSize(st.Retention.Bytes))
+	}
+	return fmt.Errorf("erase would permanently delete %s, so that no replay can send them: pass --yes to confirm", scope)
+}

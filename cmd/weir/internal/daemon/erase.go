@@ -1,0 +1,103 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/wab/quarantine"
+)
+
+// eraseRetryInterval is how often an erasure hurries the deliveries, or tries again to rewrite a dead-letter queue.
+const eraseRetryInterval = 100 * time.Millisecond
+
+// erase implements admin.Options.Erase.
+func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration) error {
+	d.erasing.Lock()
+	defer d.erasing.Unlock()
+	var left []error
+	if err := d.eraseLog(ctx, until, wait); errors.Is(err, context.DeadlineExceeded) {
+		left = append(left, fmt.Errorf("the log keeps the segments with records that a sink has yet to get, after "+
+			"waiting for %s: restore delivery or run weir drain discard, then run weir erase again",
+			units.FormatDuration(wait)))
+	} else {
+		left = append(left, err)
+	}
+	// The queues come second, because a record may move there from the log.
+	for _, store := range d.letters() {
+		left = append(left, d.eraseLetters(ctx, store, wait))
+	}
+	if kept, _ := d.data.ReadDir(quarantine.Dir); len(kept) > 0 {
+		left = append(left, fmt.Errorf("%s/ has copies of damaged or unreadable data, which may hold any record: see "+
+			"weir quarantine list, and delete the files that you no longer need", quarantine.Dir))
+	}
+	err := errors.Join(left...)
+	d.unlimited.Warn("an operator erased delivered and dropped records", "until", describeUntil(until),
+		"complete", err == nil)
+	return err
+}
+
+func describeUntil(until time.Time) string {
+	if until.IsZero() {
+		return "now"
+	}
+	return until.Format(time.RFC3339)
+}
+
+func (d *Daemon) eraseLog(ctx context.Context, until time.Time, wait time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	var hurrying sync.WaitGroup
+	defer hurrying.Wait()
+	defer cancel()
+	hurrying.Go(func() {
+		for pause(ctx, eraseRetryInterval) {
+			d.endLinger()
+			_ = d.storeCursors() // the log reports the failure
+		}
+	})
+	return d.wab.Erase(ctx, until)
+}
+
+// eraseLetters replaces every file of a dead-letter queue, so that only the records in the queue are left.
+func (d *Daemon) eraseLetters(ctx context.Context, store admin.LetterStore, wait time.Duration) error {
+	dir := config.DeadLetterDir(store.Sink)
+	old, err := d.letterFiles(dir)
+	deadline := time.Now().Add(wait)
+	for err == nil && len(old) > 0 {
+		if err = store.Rewrite(ctx); err != nil {
+			break
+		}
+		var now []string
+		now, err = d.letterFiles(dir)
+		old = slices.DeleteFunc(old, func(name string) bool {
+			return !slices.ContainsFunc(now, func(n string) bool { return strings.HasPrefix(n, name) }) // or renamed
+		})
+		// Rewrite leaves the files alone while the queue is being listed.
+		if len(old) > 0 && (time.Now().After(deadline) || !pause(ctx, eraseRetryInterval)) {
+			return fmt.Errorf("%s may still hold dropped records, because it is damaged or needs a missing key: "+
+				"restore the key, or delete the file if its name ends in .damaged", path.Join(dir, old[0]))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("rewrite %s: %w", dir, err)
+	}
+	return nil
+}
+
+func (d *Daemon) letterFiles(dir string) (names []string, err error) {
+	entries, err := d.data.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name, "letters_") {
+			names = append(names, e.Name)
+		}
+	}
+	return names, err
+}
