@@ -85,6 +85,7 @@ func (s *Source) bind(l *listing, st *stream, c *candidate, verified bool) {
 	st.Truncated = false
 	st.Missed, st.SeenToEnd = 0, false
 	st.holder = c
+	st.hidden = false
 	st.seen, st.watched = true, true
 	st.suspect = false
 	st.absent = time.Time{}
@@ -131,6 +132,7 @@ func (s *Source) miss(l *listing, p placement) {
 	st.holder = nil
 	st.suspect = false
 	hidden := l.hides(st)
+	st.hidden = hidden
 	if st.absent.IsZero() || hidden {
 		st.absent = l.now
 	}

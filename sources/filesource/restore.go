@@ -53,7 +53,7 @@ func (s *Source) restore(st *stream, now time.Time) ([]entry, error) {
 // has them all.
 func (s *Source) reread(st *stream, j *joiner, output int, start location, end int64) (found bool, err error) {
 	i := slices.IndexFunc(s.streams, func(other *stream) bool { return other.ID == start.Stream })
-	if i < 0 || s.streams[i].State == missing {
+	if i < 0 || s.streams[i].State == missing || s.streams[i].hidden {
 		return false, nil
 	}
 	owner := s.streams[i]

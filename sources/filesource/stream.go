@@ -99,6 +99,7 @@ type stream struct {
 	suspect bool // a read has missed text that a scan saw, so a scan must look again
 	polled  bool // its file ends with space that is written later
 	failing bool // its file could not be opened or read at the last attempt
+	hidden  bool // an error may have kept the last scan from finding its file
 	// readToEnd means that the last read has reached the end of its file, and no scan has seen a change since.
 	readToEnd bool
 

@@ -83,7 +83,7 @@ func (st *stream) mayBeContinued() bool {
 	// A pattern can match rotated files too, and they count as followed while no file has the plain name.
 	hasSuffix := strings.HasPrefix(st.Name, st.Real+".")
 	hasLeft := st.State == draining || st.State == following && (st.holder == nil || hasSuffix)
-	return hasLeft && !st.failing
+	return hasLeft && !st.failing && !st.hidden // an error may last, and must not stop the next file
 }
 
 // succeed has next take over from previous, if it is time. earlier is what previous itself waits for.

@@ -71,3 +71,19 @@ func TestUnreadableDirectory(t *testing.T) {
 		})
 	}
 }
+
+func TestAnUnreadableRotationDoesNotStopAContainersLog(t *testing.T) {
+	dropCapabilities(t)
+	r := newRig(t, Options{Paths: []string{"0.log"}, Container: true})
+	r.write("0.log", criLine("stdout", "F", "first"))
+	s := r.open()
+	poll(s, time.Now())
+	s.stop()
+	r.write("0.log.1.gz", "compressed by another user")
+	r.must(os.Chmod(filepath.Join(r.dir, "0.log.1.gz"), 0))
+	r.must(os.Remove(filepath.Join(r.dir, "0.log")))
+	r.write("0.log", criLine("stdout", "F", "second"))
+	if got := r.settle(r.open()); !slices.Equal(got, []string{"first", "second"}) {
+		t.Errorf("got %q", got)
+	}
+}
