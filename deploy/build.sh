@@ -4,6 +4,7 @@
 # Builds release artifacts into dist/. A commit produces the same bytes wherever it is built.
 #
 #   OS/ARCH   static binaries; linux/arm is for ARMv6 and later. 64-bit Linux also gets weida-cluster
+#   weir-ARCH only weir for Linux, as the container image has it
 #   edge-ARCH a small weir for Linux, without the optional sinks
 #   deb-ARCH  a Debian package
 #   notices   the licences of all linked modules
@@ -15,9 +16,8 @@
 set -eu
 umask 022
 cd "$(dirname "$0")/.."
-if [ -e .git ]; then
-	stamp=$(git log -1 --format='%H %ct')
-else
+# In a copy of a linked worktree, such as an image's build context, .git leads nowhere.
+if [ ! -e .git ] || ! stamp=$(git log -1 --format='%H %ct'); then
 	stamp=$(sed -n 's/^const archiveStamp = "\([0-9a-f ]*\)"$/\1/p' cmd/internal/command/archive.go)
 	stamp=${stamp:-unknown $(date +%s)}
 fi
@@ -148,6 +148,7 @@ for target in "$@"; do
 	case $target in
 	notices | sbom) "$target" ;;
 	version) package_version ;;
+	weir-*) program weir ./cmd/weir linux "${target#weir-}" ;;
 	edge-*) program weir-edge ./cmd/weir linux "${target#edge-}" $no_sinks ;;
 	deb-*) binary linux "${target#deb-}" && package "${target#deb-}" ;;
 	linux/amd64 | linux/arm64)

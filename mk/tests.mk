@@ -101,11 +101,12 @@ test-servers:
 	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
 
 # The other targets select no test by its name, so make prerelease still runs one that is renamed.
-test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the guides, the API and the drain
+test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the image, the guides, the API and the drain
 	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers -p 1 $(addprefix ./cmd/weir/e2e/,destinations durability manual) \
 		-run '^Test(LedgerOf|PowerCut|KilledAtRandomMoments|DocumentsWork)'
 	CI=true $(TEST) -parallel 4 -tags cluster,servers -p 1 $(addprefix ./cmd/weida/e2e/,cluster connectors) \
 		-run '^Test(Cluster|ConnectorsWithServers)$$/trials'
+	CI=true $(TEST) -parallel 4 $(SENDERS) -run '^Test(Pods|Manifests|Containers)'
 	$(TEST) ./internal/test/compattest ./drain
 	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
 

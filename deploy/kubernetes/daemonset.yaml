@@ -15,6 +15,9 @@ data:
 
     [wab]
     max_bytes = "4GiB"
+    # The kubelet evicts pods when the node's disk is nearly full. Set this to 20% of that disk, so that weir refuses
+    # records first.
+    #min_free_bytes = "20GiB"
     # Pod metadata is repeated in every record, and compresses well.
     compression = "zstd"
 
@@ -50,6 +53,10 @@ spec:
         app: weir
     spec:
       terminationGracePeriodSeconds: 30
+      # The Service reaches only the sender's own node, so every node needs weir, and it must not be evicted.
+      priorityClassName: system-node-critical
+      tolerations:
+        - operator: Exists
       enableServiceLinks: false
       automountServiceAccountToken: false
       containers:
@@ -60,6 +67,9 @@ spec:
             - {name: WEIR_DATA_DIR, value: /data/weir}
             - {name: WEIR_SOCKET, value: /data/weir/weir.sock}
             - {name: WEIR_ADMIN, value: "0.0.0.0:9185"}
+            - name: WEIR_HOSTNAME
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
             - name: SENDER_TOKEN
               valueFrom:
                 secretKeyRef: {name: weir, key: token}
@@ -77,7 +87,8 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: admin}
           resources:
-            requests: {cpu: 100m, memory: 128Mi}
+            # The storage is for weir's log output. The kubelet does not count a hostPath.
+            requests: {cpu: 100m, memory: 128Mi, ephemeral-storage: 100Mi}
             limits: {memory: 512Mi}
           securityContext:
             runAsUser: 0 # the node's directory belongs to root

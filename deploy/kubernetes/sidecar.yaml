@@ -1,4 +1,4 @@
-# weir beside an application, in its pod. Needs Kubernetes 1.29. See docs/containers.md.
+# weir beside an application that pushes events to its socket. Needs Kubernetes 1.29. See docs/containers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -8,8 +8,9 @@ data:
     # With shutdown_timeout and the application's own time, less than terminationGracePeriodSeconds.
     deliver_before_exit = "60s"
 
-    [source.otlp]
-    listen = ["127.0.0.1:4317", "127.0.0.1:4318"]
+    [socket]
+    # Any user can push, but only from a container that mounts the socket's volume.
+    mode = "0666"
 
     [wab]
     # With the dead letters, less than the volume's sizeLimit, at which the pod would be evicted.
@@ -20,10 +21,11 @@ data:
     deadletter_max_bytes = "256MiB"
 
     [sink]
-    type = "otlp"
+    type = "http"
 
-    [sink.otlp]
-    url = "https://collector.example.com:4317"
+    [sink.http]
+    url = "https://api.example.com/events"
+    content_type = "application/json"
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -39,6 +41,7 @@ spec:
         app: app
     spec:
       terminationGracePeriodSeconds: 100
+      enableServiceLinks: false
       initContainers:
         # restartPolicy makes it a sidecar: it starts before the application and stops after it.
         - name: weir
@@ -46,9 +49,10 @@ spec:
           image: weir:1.4.0
           env:
             - {name: WEIR_CONFIG, value: /etc/weir/weir.toml}
-            # Everybody can write to the volume, so weir makes a private directory in it.
+            # Other users can write to the volume, so weir makes a private directory in it.
             - {name: WEIR_DATA_DIR, value: /data/weir}
-            - {name: WEIR_SOCKET, value: /data/weir/weir.sock}
+            # weir creates the socket's directory.
+            - {name: WEIR_SOCKET, value: /run/weir/socket/weir.sock}
             - {name: WEIR_ADMIN, value: "0.0.0.0:9185"}
           ports:
             - {name: weir-admin, containerPort: 9185}
@@ -61,7 +65,8 @@ spec:
             httpGet: {path: /healthz, port: weir-admin}
             timeoutSeconds: 5
           resources:
-            requests: {cpu: 50m, memory: 64Mi}
+            # On a full node, the kubelet first evicts the pods that use more storage than they have requested.
+            requests: {cpu: 50m, memory: 64Mi, ephemeral-storage: 2Gi}
             limits: {memory: 512Mi}
           securityContext:
             runAsNonRoot: true
@@ -72,11 +77,22 @@ spec:
           volumeMounts:
             - {name: weir-config, mountPath: /etc/weir, readOnly: true}
             - {name: weir-data, mountPath: /data}
+            - {name: weir-socket, mountPath: /run/weir}
       containers:
         - name: app
           image: app
+          env:
+            - {name: WEIR_SOCKET, value: /run/weir/socket/weir.sock}
+            # Clients check who listens. This is the user of weir's image.
+            - {name: WEIR_DAEMON_UID, value: "65532"}
+          securityContext:
+            runAsUser: 1000
+          volumeMounts:
+            - {name: weir-socket, mountPath: /run/weir}
       volumes:
         - name: weir-config
           configMap: {name: weir-sidecar}
+        - name: weir-socket
+          emptyDir: {}
         - name: weir-data
           emptyDir: {sizeLimit: 2Gi}

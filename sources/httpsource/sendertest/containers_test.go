@@ -28,15 +28,25 @@ func TestManifestsMatchTheSchema(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
 	python := receivertest.Cached(t, "senders/bin/python")
-	out, err := exec.Command(filepath.Join(filepath.Dir(python), "kubernetes-validate"), "--strict", "-k", "1.29",
-		deploy+"kubernetes/sidecar.yaml", deploy+"kubernetes/daemonset.yaml").CombinedOutput()
-	if err != nil || bytes.Count(out, []byte("passed for")) != 5 {
+	manifests, _ := filepath.Glob(deploy + "kubernetes/*.yaml") // the pattern is valid
+	out, err := exec.Command(filepath.Join(filepath.Dir(python), "kubernetes-validate"),
+		append([]string{"--strict", "-k", "1.29"}, manifests...)...).CombinedOutput()
+	if err != nil || bytes.Count(out, []byte("passed for")) != 10 {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
 
 type container struct {
-	Name      string
+	Name     string
+	Command  []string
+	Security struct {
+		User int `yaml:"runAsUser"`
+	} `yaml:"securityContext"`
+	Mounts []struct {
+		Name     string
+		Path     string `yaml:"mountPath"`
+		ReadOnly bool   `yaml:"readOnly"`
+	} `yaml:"volumeMounts"`
 	Env       []struct{ Name, Value string }
 	Startup   probe `yaml:"startupProbe"`
 	Liveness  probe `yaml:"livenessProbe"`
@@ -53,7 +63,14 @@ type example struct {
 	Spec struct {
 		Template struct {
 			Spec struct {
-				Grace      int `yaml:"terminationGracePeriodSeconds"`
+				Grace    int `yaml:"terminationGracePeriodSeconds"`
+				Security struct {
+					FSGroup int `yaml:"fsGroup"`
+				} `yaml:"securityContext"`
+				Volumes []struct {
+					Name      string
+					ConfigMap *struct{} `yaml:"configMap"`
+				}
 				Containers []container
 				Init       []container `yaml:"initContainers"`
 			}
@@ -70,7 +87,7 @@ func (e example) container() container {
 	return slices.Concat(e.Spec.Template.Spec.Init, e.Spec.Template.Spec.Containers, []container{{}})[0]
 }
 
-// env returns weir's environment. A variable from a Secret is "secret".
+// env returns weir's environment. A variable from a Secret or a field is "secret".
 func (e example) env(t *testing.T) (env []string) {
 	for name, value := range e.Services["weir"].Environment {
 		env = append(env, name+"="+value)
@@ -84,12 +101,11 @@ func (e example) env(t *testing.T) (env []string) {
 	return env
 }
 
-// Each example is valid as it stands. Moved to loopback, it passes its probes, takes a request, and
+// Each example for OTLP is valid as it stands. Moved to loopback, it passes its probes, takes a request, and
 // delivers that when it is stopped.
 func TestContainersDeliverBeforeExit(t *testing.T) {
 	for file, host := range map[string]string{
-		"kubernetes/sidecar.yaml": "localhost", "kubernetes/daemonset.yaml": "10.0.0.1",
-		"compose/compose.yaml": "weir",
+		"kubernetes/daemonset.yaml": "10.0.0.1", "compose/compose.yaml": "weir",
 	} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
@@ -98,8 +114,8 @@ func TestContainersDeliverBeforeExit(t *testing.T) {
 				t.Fatal(err)
 			}
 			grpc, web, admin := testaddr.Reserve(t), testaddr.Reserve(t), testaddr.Reserve(t)
-			e := readExample(t, file, "0.0.0.0:4317", grpc, "0.0.0.0:4318", web, "127.0.0.1:4317", grpc,
-				"127.0.0.1:4318", web, "0.0.0.0:9185", admin, "https://collector.example.com:4317", "http://"+to.Address,
+			e := readExample(t, file, "0.0.0.0:4317", grpc, "0.0.0.0:4318", web,
+				"0.0.0.0:9185", admin, "https://collector.example.com:4317", "http://"+to.Address,
 				"/data/", volume+"/")
 			w := launchtest.NewWeir(t, filepath.Join(volume, "weir"), "WEIR_DRAIN_LINGER=1m")
 			check := w.Command("config", "check")
