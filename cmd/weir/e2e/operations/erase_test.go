@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
@@ -100,4 +101,20 @@ func TestErasureKeepsWaitingAndLaterRecords(t *testing.T) {
 	}
 	s.answer("default", 0)
 	s.until("the waiting record", func(admin.Status) bool { return s.has("default", "waiting") })
+}
+
+func TestErasureNamesWhatItCannotDelete(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, nil)
+	weirtest.WriteFile(t, s.path("weir.toml"), "")
+	s.Start()
+	s.track("secret")
+	s.run("erase --yes", "delivered.jsonl, the output of sink default")
+	if left := s.filesWith("secret"); len(left) != 1 {
+		t.Errorf("the record is in %q, want only the sink's file", left)
+	}
+
+	s.must(os.MkdirAll(s.path("data/quarantine"), 0o700))
+	weirtest.WriteFile(t, s.path("data/quarantine/damage.bytes"), "secret")
+	s.expect(false, "erase --yes", "incomplete", "weir quarantine list")
 }

@@ -167,6 +167,20 @@ var procedures = map[string]func(s *site){
 		s.expect(false, "replay --since 2h --sink a --dry-run", "no longer retained") // the first run had no retention
 		s.run("replay --since all --sink a", "replayed 10 records")
 	},
+	"Retention is shorter than configured": func(s *site) {
+		s.retention = "24h"
+		s.reload("wab.retention")
+		s.answer("b", 0)
+		s.run("drain wait")
+		s.run("segment seal")
+		s.until("a retained segment", func(st admin.Status) bool { return st.Retention.Bytes > 0 })
+		for _, name := range s.retainedFiles() {
+			s.must(os.Remove(name))
+		}
+		s.until("the removal", func(st admin.Status) bool { return st.Retention.MissingBytes > 0 })
+		s.run("status", "removed by another program")
+		s.run("erase --yes", "kept")
+	},
 	"A sink will not come back": func(s *site) {
 		s.fill()
 		delete(s.sinks, "b")
@@ -271,7 +285,7 @@ var procedures = map[string]func(s *site){
 			s.t.Errorf("with its ports closed, weir is ready: %t, and says %+v", st.Ready, st.Answers.Accepted)
 		}
 		s.answer("b", 0)
-		s.wantLastLine(s.AwaitExit(), "records_remaining=0 dead_letters=2")
+		s.wantLastLine(s.AwaitExit(), "records_remaining=0 dead_letters=2 unread_bytes=0")
 		if owed := slices.DeleteFunc(s.owed(),
 			func(o string) bool { return strings.HasPrefix(o, "bad") }); len(owed) > 0 {
 			s.t.Errorf("weir left %q", owed)
@@ -280,7 +294,7 @@ var procedures = map[string]func(s *site){
 		s.answer("b", http.StatusInternalServerError)
 		s.start()
 		s.push("http", "good", 7, 0)
-		s.wantLastLine(s.Stop(), "records_remaining=7 dead_letters=2")
+		s.wantLastLine(s.Stop(), "records_remaining=7 dead_letters=2 unread_bytes=0")
 		s.start()
 	},
 }

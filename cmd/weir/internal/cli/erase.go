@@ -58,6 +58,12 @@ func newErase(s streams) *cobra.Command {
 			return err
 		}
 		fmt.Fprintln(s.out, "erased", scope)
+		for i := range st.Sinks {
+			if sink := &st.Sinks[i]; sink.Type == "file" { // its file may be in the data directory
+				fmt.Fprintf(s.out, "kept %s, the output of sink %s, which still has the delivered records\n", sink.Target,
+					sink.Name)
+			}
+		}
 		if after, err := c.status(ctx); err == nil && after.DeadLetters.Records > 0 {
 			fmt.Fprintf(s.out, "kept %s; to erase one, drop it and run weir erase again\n", after.DeadLetters.Describe())
 		}
