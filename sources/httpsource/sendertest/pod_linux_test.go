@@ -258,7 +258,7 @@ func testJob(t *testing.T, img *image) {
 	// A job that fails is followed by no other container, and its last line may lack a newline.
 	writeFile(t, filepath.Join(p.volumes["app-logs"], "crash.log"), strings.TrimSpace(p.events("last", 20)))
 	p.weir.Signal(syscall.SIGTERM)
-	p.wantExit(0, "records_remaining=0 dead_letters=0 unread_bytes=0")
+	p.wantExit(0, "records_remaining=0 dead_letters=0")
 	p.wantBalance(60)
 
 	p.start("WEIR_DELIVER_BEFORE_EXIT=300ms")
@@ -268,5 +268,5 @@ func testJob(t *testing.T, img *image) {
 		t.Errorf("in an outage, the last container ends with %v", err)
 	}
 	p.weir.Signal(syscall.SIGTERM)
-	p.wantExit(1, "records_remaining=5 dead_letters=0 unread_bytes=0")
+	p.wantExit(1, "records_remaining=5 dead_letters=0")
 }

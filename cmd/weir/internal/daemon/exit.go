@@ -72,7 +72,7 @@ func (r remains) any() bool { return r != remains{} }
 
 // remaining does no I/O, so it works on a disk that hangs.
 func (d *Daemon) remaining() (r remains) {
-	r.unreadBytes, r.unreadablePaths, _ = d.sources.UnreadFiles()
+	r.unreadBytes, r.unreadablePaths = d.sources.UnreadFiles()
 	for _, s := range d.wab.Shards() {
 		r.records += s.Stats().BacklogRecords
 	}
@@ -87,7 +87,7 @@ func (d *Daemon) remaining() (r remains) {
 // logStopped writes the daemon's last line.
 func (d *Daemon) logStopped(r remains) {
 	attrs := []any{"records_remaining", r.records, "dead_letters", r.final}
-	if _, _, tails := d.sources.UnreadFiles(); tails {
+	if r.unreadBytes > 0 {
 		attrs = append(attrs, "unread_bytes", r.unreadBytes)
 	}
 	if r.unreadablePaths > 0 {

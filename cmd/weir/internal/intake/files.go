@@ -116,14 +116,13 @@ func (i *Intake) StopFiles(deadline time.Time) error {
 	}
 }
 
-// UnreadFiles returns how many bytes of the tailed files are not stored, how many paths cannot be read, and whether
-// there is a file source.
-func (i *Intake) UnreadFiles() (bytes int64, unreadable int, tails bool) {
+// UnreadFiles returns how many bytes of the tailed files are not stored, and how many paths cannot be read.
+func (i *Intake) UnreadFiles() (bytes int64, unreadable int) {
 	if i.files == nil {
-		return 0, 0, false
+		return 0, 0
 	}
 	s := i.files.Stats()
-	return s.UnreadBytes, s.Unreadable, true
+	return s.UnreadBytes, s.Unreadable
 }
 
 // ScanFiles implements admin.Options.ScanFiles.
