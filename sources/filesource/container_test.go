@@ -205,7 +205,8 @@ func TestGoldenPositionWithHeldText(t *testing.T) {
 	const golden = "af010002636e6577046007a201000200080009000a000b8200000c8200000e000f820000128200001583000000181aa5" +
 		"0183a10183600000a30183636f6c641901900302183c0309a10183600000028182636f6c641901f403185a0482185a07" +
 		"0583185a0800181bf5"
-	want := position{ID: "new", Offset: 90, Tail: fingerprint{Len: 90, Sum: 7}, Digest: digest{Len: 90, IEEE: 8}, CRLF: true}
+	want := position{ID: "new", Offset: 90, Tail: fingerprint{Len: 90, Sum: 7}, CRLF: true}
+	want.Digest = digest{Len: 90, IEEE: 8}
 	want.Held = &held{Earlier: []earlierFile{{Stream: "old", End: 500}}, Offset: 90, Tail: want.Tail, Digest: want.Digest}
 	want.Held.Outputs[stderr] = heldOutput{From: location{Stream: "old", Offset: 400, Skip: 3}, Bytes: 60, Grew: 9}
 	value, _ := hex.DecodeString(golden)

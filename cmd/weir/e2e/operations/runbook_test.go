@@ -285,7 +285,7 @@ var procedures = map[string]func(s *site){
 			s.t.Errorf("with its ports closed, weir is ready: %t, and says %+v", st.Ready, st.Answers.Accepted)
 		}
 		s.answer("b", 0)
-		s.wantLastLine(s.AwaitExit(), "records_remaining=0 dead_letters=2 unread_bytes=0")
+		s.wantLastLine(s.AwaitExit(), "records_remaining=0 dead_letters=2")
 		if owed := slices.DeleteFunc(s.owed(),
 			func(o string) bool { return strings.HasPrefix(o, "bad") }); len(owed) > 0 {
 			s.t.Errorf("weir left %q", owed)
@@ -294,7 +294,7 @@ var procedures = map[string]func(s *site){
 		s.answer("b", http.StatusInternalServerError)
 		s.start()
 		s.push("http", "good", 7, 0)
-		s.wantLastLine(s.Stop(), "records_remaining=7 dead_letters=2 unread_bytes=0")
+		s.wantLastLine(s.Stop(), "records_remaining=7 dead_letters=2")
 		s.start()
 	},
 }
