@@ -55,7 +55,8 @@ func TestEraseLeavesNoBytesAndLosesNoRecord(t *testing.T) {
 
 			limited, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			if err := log.Erase(limited, time.Time{}); !errors.Is(err, context.DeadlineExceeded) || !diskHas(t, disk, waiting) {
+			err := log.Erase(limited, time.Time{})
+			if !errors.Is(err, context.DeadlineExceeded) || !diskHas(t, disk, waiting) {
 				t.Fatalf("retention %v: with an unconfirmed record, Erase returns %v, or deletes it", retention, err)
 			}
 			time.AfterFunc(time.Second, func() { s.Confirm(s.Stats().Committed, nil) })

@@ -74,8 +74,8 @@ func printEarlier(w io.Writer, e *replay.Earlier) {
 	if !e.Safe.IsZero() {
 		safe = e.Safe.Format(time.RFC3339)
 	}
-	fmt.Fprintf(w, "  This replay leaves them out. If the destination lost what it received from then on, as after a "+
-		"restore, the safe start is --since=%s\n", safe)
+	fmt.Fprintf(w, "  This replay leaves them out. If the destination lost what it received from then on,\n"+
+		"  as after a restore, the safe start is --since=%s\n", safe)
 }
 
 // printResult returns an error unless the whole range was replayed. next is the command that continues.

@@ -43,8 +43,8 @@ func ParseTime(text string, now time.Time) (early, late time.Time, err error) {
 	if ok && early.Year() >= minYear && early.Year() <= maxYear {
 		return early, late, nil
 	}
-	return time.Time{}, time.Time{}, fmt.Errorf(`%q is not a time: write it like 30m, 2h, 1d, yesterday, 14:00, %s, "%[2]s 14:00" `+
-		"or %[2]sT14:00:00Z", text, now.Format(time.DateOnly))
+	return time.Time{}, time.Time{}, fmt.Errorf("%q is not a time: write it like 30m, 2h, 1d, yesterday, 14:00, %s, "+
+		`"%[2]s 14:00" or %[2]sT14:00:00Z`, text, now.Format(time.DateOnly))
 }
 
 func parseAge(text string, now time.Time) (time.Time, bool) {
