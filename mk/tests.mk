@@ -13,7 +13,7 @@ RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsi
 	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.
-ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft
+ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft ./weida/zmq
 # Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
 TEST_FLAGS := -vet=off -shuffle=on -timeout 60m
 # The compiler and the linker spend less time on garbage; the tests collect it as usual.
@@ -99,6 +99,7 @@ test-brokers:
 
 test-servers:
 	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
+	$(TEST) -count=1 -race -parallel 4 -tags servers $(call tagged,./weida/zmq)
 
 # The other targets select no test by its name, so make prerelease still runs one that is renamed.
 test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the image, the guides, the API and the drain
@@ -107,6 +108,7 @@ test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-
 	CI=true $(TEST) -parallel 4 -tags cluster,servers -p 1 $(addprefix ./cmd/weida/e2e/,cluster connectors) \
 		-run '^Test(Cluster|ConnectorsWithServers)$$/trials'
 	CI=true $(TEST) -parallel 4 $(SENDERS) -run '^Test(Pods|Manifests|Containers)'
+	CI=true $(TEST) -parallel 4 -tags servers ./weida/zmq -run '^TestLibzmq'
 	$(TEST) ./internal/test/compattest ./drain
 	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
 

@@ -75,6 +75,10 @@ var rules = []rule{
 		reason: "a program that uses the library does not link the broker",
 	},
 	{
+		from: "weida/zmq", not: "*", except: "weida/zmq",
+		reason: "the ZeroMQ library stands alone",
+	},
+	{
 		from: "clients internal/tlsdial", not: product, except: "clients ingest/frame wab/record",
 		reason: "a producer links the wire format and nothing of the daemon. tlsdial is a part of the Go client " +
 			"that the conformance runner must see",
@@ -147,6 +151,7 @@ func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 		"drain/internal/pace":      "sinks/kafkasink",
 		"sinks/pgsink":             "drain/deadletter",
 		"weida/broker":             "wab",
+		"weida/zmq":                "internal/event",
 		"weida/queue":              "weida/broker",
 		"clients/go":               "ingest",
 		"cmd/weir/internal/daemon": "wab/vfs/vfstest",

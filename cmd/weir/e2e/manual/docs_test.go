@@ -404,11 +404,11 @@ func runDocuments(t *testing.T, withServers bool) {
 	}
 }
 
-// Each program on the page about embedding prints the block that follows it.
+// Each program on the pages about embedding and ZeroMQ prints the block that follows it.
 func TestEmbeddingProgramsWork(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
-	blocks := blocksOf(t, "../../../../docs/embedding.md")
+	blocks := slices.Concat(blocksOf(t, "../../../../docs/embedding.md"), blocksOf(t, "../../../../docs/zeromq.md"))
 	if len(blocks) == 0 || len(blocks)%2 != 0 {
 		t.Fatalf("got %d blocks, want pairs of a program and its output", len(blocks))
 	}

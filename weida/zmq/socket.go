@@ -1,0 +1,264 @@
+package zmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// pattern is what a socket type adds to a socket. The socket calls it with its mutex held.
+type pattern interface {
+	// connectedLocked is called when a pipe's peer has passed the handshake. An error ends the connection.
+	connectedLocked(p *pipe, identity string) error
+	// receivedLocked is called for each incoming message. An error ends the connection.
+	receivedLocked(p *pipe, frames [][]byte) error
+	// disconnectedLocked is called when a pipe's connection has ended, or will never be made.
+	disconnectedLocked(p *pipe)
+}
+
+// pipe is a socket's view of one peer. It lasts as long as its connection, except that a socket that queues ahead
+// keeps one pipe for each endpoint that it connects to.
+type pipe struct {
+	in  *inbox
+	out outbox
+
+	connection // the zero value while there is none
+}
+
+// connection is the part of a pipe that ends with the connection.
+type connection struct {
+	hasCommands bool   // the peer speaks ZMTP 3.1
+	heartbeats  []byte // encoded PINGs and PONGs, which go before the outbox
+	hasSent     bool   // a message has been given to the operating system
+	isBroken    bool   // a write has failed, and the reader has yet to finish
+}
+
+// socket has the queues and connections of every socket type. As a pattern, it delivers every message.
+type socket struct {
+	kind    kind
+	options Options
+	pattern pattern
+
+	lifetime context.Context // ends after lingering
+	end      context.CancelFunc
+	tasks    sync.WaitGroup
+	batches  sync.Pool
+
+	mu        sync.Mutex
+	isClosed  bool
+	endpoints int   // those bound, and those still connected to
+	refusal   error // why the last endpoint was given up
+	discarded int   // messages that were queued but never written
+
+	pipes    []*pipe
+	turn     int // the index of the pipe that gets the next message
+	writable event
+
+	waiting  fifo[*inbox] // those with messages, in the order of their turns
+	notices  inbox        // messages that the pattern makes up, which must stay in order across peers
+	readable event
+}
+
+func (s *socket) open(k kind, o Options, p pattern) error {
+	o, err := o.withDefaults()
+	if err != nil {
+		return fmt.Errorf("create a %s socket: %w", k, err)
+	}
+	s.kind = k
+	s.options = o
+	s.pattern = p
+	s.lifetime, s.end = context.WithCancel(context.Background())
+	return nil
+}
+
+// opened returns the results of a constructor.
+func opened[T any](s *T, err error) (*T, error) {
+	if err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *socket) connectedLocked(*pipe, string) error { return nil }
+
+func (s *socket) receivedLocked(p *pipe, frames [][]byte) error {
+	s.deliverLocked(p.in, delivery{frames, p})
+	return nil
+}
+
+func (s *socket) disconnectedLocked(*pipe) {}
+
+// Close waits up to Options.Linger for the queued messages to be sent, and then ends all connections. It returns an
+// error if it had to discard messages. Calls that are waiting return [ErrClosed].
+func (s *socket) Close() error {
+	discardedBefore, wasOpen := s.linger()
+	if wasOpen {
+		s.end()
+	}
+	s.tasks.Wait()
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if unsent := s.discarded - discardedBefore; wasOpen && unsent > 0 {
+		return fmt.Errorf("close a %s socket: discarded %d unsent messages, because no peer took them in time", s.kind,
+			unsent)
+	}
+	return nil
+}
+
+// linger closes the socket to the application, and waits until its peers have read what it sent.
+func (s *socket) linger() (discardedBefore int, wasOpen bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.isClosed {
+		return 0, false
+	}
+	s.isClosed = true
+	s.readable.fire()
+	s.writable.fire()
+	s.notices.drained.fire()
+	for _, p := range s.pipes {
+		p.in.drained.fire()
+		p.out.filled.fire()
+	}
+
+	discardedBefore = s.discarded
+	ctx, cancel := context.WithTimeout(context.Background(), s.options.Linger)
+	defer cancel()
+	// Closing a TCP connection that has unread input resets it, which can destroy what the peer has not read yet. A
+	// connection that has carried messages therefore stays until the peer closes it.
+	isBusy := func(p *pipe) bool { return p.out.messages > 0 || p.hasSent }
+	for ctx.Err() == nil && slices.ContainsFunc(s.pipes, isBusy) {
+		s.waitLocked(ctx, &s.writable)
+	}
+	return discardedBefore, true
+}
+
+// waitLocked releases the mutex until the event fires or ctx ends.
+func (s *socket) waitLocked(ctx context.Context, e *event) {
+	fired := e.next()
+	s.mu.Unlock()
+	select {
+	case <-fired:
+	case <-ctx.Done():
+	}
+	s.mu.Lock()
+}
+
+// usableLocked returns the reason why a call of the application cannot go on, or nil.
+func (s *socket) usableLocked(ctx context.Context) error {
+	switch {
+	case s.isClosed:
+		return ErrClosed
+	case s.endpoints == 0 && s.refusal != nil && s.waiting.length == 0:
+		return s.refusal
+	}
+	return ctx.Err()
+}
+
+func (s *socket) sendableLocked(ctx context.Context, frames [][]byte) error {
+	if len(frames) == 0 {
+		return errNoFrames
+	}
+	return s.usableLocked(ctx)
+}
+
+func (s *socket) newPipe(in *inbox) *pipe {
+	return &pipe{in: in, out: outbox{pool: &s.batches}}
+}
+
+func (s *socket) addPipeLocked(p *pipe) error {
+	if s.isClosed {
+		return ErrClosed
+	}
+	if s.kind == "PAIR" && len(s.pipes) > 0 {
+		return errors.New("a PAIR socket has only one peer")
+	}
+	s.pipes = append(s.pipes, p)
+	s.writable.fire()
+	return nil
+}
+
+// removePipeLocked returns the number of messages that it has discarded.
+func (s *socket) removePipeLocked(p *pipe) int {
+	s.pipes = slices.DeleteFunc(s.pipes, func(other *pipe) bool { return other == p })
+	unsent := p.out.messages
+	s.discarded += unsent
+	p.out.batches = fifo[*batch]{}
+	p.out.messages = 0
+	p.isBroken = true // a REP socket may still have a request from it
+	s.writable.fire()
+	return unsent
+}
+
+func (s *socket) hasRoomLocked(p *pipe) bool {
+	return !p.isBroken && p.out.messages < s.options.SendHighWaterMark
+}
+
+// sendInTurnLocked queues a message for the next peer that has room, and waits until there is one.
+func (s *socket) sendInTurnLocked(ctx context.Context, envelope, frames [][]byte) (*pipe, error) {
+	for {
+		if err := s.sendableLocked(ctx, frames); err != nil {
+			return nil, err
+		}
+		for range s.pipes {
+			if s.turn >= len(s.pipes) {
+				s.turn = 0
+			}
+			p := s.pipes[s.turn]
+			s.turn++
+			if s.hasRoomLocked(p) {
+				p.out.addMessage(envelope, frames)
+				return p, nil
+			}
+		}
+		s.waitLocked(ctx, &s.writable)
+	}
+}
+
+func (s *socket) sendInTurn(ctx context.Context, frames [][]byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, err := s.sendInTurnLocked(ctx, nil, frames)
+	return err
+}
+
+func (s *socket) deliverLocked(in *inbox, d delivery) {
+	if in.length == 0 {
+		s.waiting.push(in)
+	}
+	in.push(d)
+	s.readable.fire()
+}
+
+// receiveLocked takes a message from the inbox whose turn it is, and waits until there is one.
+func (s *socket) receiveLocked(ctx context.Context) (delivery, error) {
+	for {
+		if err := s.usableLocked(ctx); err != nil {
+			return delivery{}, err
+		}
+		if s.waiting.length > 0 {
+			break
+		}
+		s.waitLocked(ctx, &s.readable)
+	}
+	in := s.waiting.pop()
+	d := in.pop()
+	if in.length > 0 {
+		s.waiting.push(in)
+	}
+	// Waking a reader for each free place would cost more than the message.
+	if in.length == 0 || in.length == s.options.ReceiveHighWaterMark/2 {
+		in.drained.fire()
+	}
+	return d, nil
+}
+
+func (s *socket) receive(ctx context.Context) ([][]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, err := s.receiveLocked(ctx)
+	return d.frames, err
+}
