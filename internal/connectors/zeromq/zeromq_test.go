@@ -8,8 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/weir-agent/weir/internal/connectors/socket"
+)
+
+const (
+	greetingBytes = 64
+	flagCommand   = 4
 )
 
 // script is a connection whose peer has sent everything already.
@@ -21,6 +27,7 @@ type script struct {
 
 func (s *script) Read(p []byte) (int, error)  { return s.in.Read(p) }
 func (s *script) Write(p []byte) (int, error) { return s.out.Write(p) }
+func (s *script) SetDeadline(time.Time) error { return nil }
 
 func command(body string) string { return string([]byte{flagCommand, byte(len(body))}) + body }
 
@@ -35,6 +42,9 @@ func hello(kind string) string {
 func readAll(input string, o Options) (got []string, out string, err error) {
 	conn := &script{in: strings.NewReader(input)}
 	c, err := Greet(conn, o)
+	if err != nil {
+		return nil, "", err // the greeting may still be being written
+	}
 	for err == nil {
 		m, e := c.Read()
 		if errors.Is(e, socket.ErrUnfit) {
