@@ -33,6 +33,8 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench hostile --duration 200ms --passes 1 --peers 50
 	$(BIN)/weir-bench delivery --duration 1s --passes 1
 	$(BIN)/weir-bench weida --duration 50ms --passes 1 --large 16777216 --held 10
+	.ci/install zeromq
+	$(BIN)/weir-bench zeromq --scale 0.01 --passes 1
 	$(BIN)/weir-bench forward --duration 50ms --passes 1 --records 2000 --edges 20
 	$(BIN)/weir-bench backlog --messages 2000 --network 1000
 	$(BIN)/weir-bench chaos --sink http --for 15s
