@@ -12,9 +12,9 @@ package weidaraft
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -61,6 +61,8 @@ type Options struct {
 	// must be the same on all nodes. A larger batch of log entries is split. A single entry cannot be, so keep
 	// the commands that you apply at least 1 KiB below the limit.
 	MaxRPCBytes int
+	// Log receives the keys that the node refuses, at most one line in ten seconds. The default is slog.Default.
+	Log *slog.Logger
 }
 
 // withDefaults fills in the defaults and validates the result.
@@ -68,6 +70,7 @@ func (o Options) withDefaults(socket net.Addr) (Options, error) {
 	o.Advertise = cmp.Or(o.Advertise, socket.String())
 	o.Timeout = cmp.Or(o.Timeout, defaultTimeout)
 	o.MaxRPCBytes = cmp.Or(o.MaxRPCBytes, defaultMaxRPCBytes)
+	o.Log = cmp.Or(o.Log, slog.Default())
 	advertised, err := parseAddress(Server(weida.Fingerprint{}, o.Advertise).Address)
 	switch {
 	case o.Identity == nil:
@@ -124,7 +127,7 @@ func (n *Node) listen(socket net.PacketConn, o Options) (err error) {
 	if err != nil {
 		return err
 	}
-	tlsConfig, err := weida.ServerTLS{Identity: n.identity, Gate: gate{n}}.Config()
+	tlsConfig, err := weida.ServerTLS{Identity: n.identity, Gate: &gate{node: n}}.Config()
 	if err != nil {
 		return err
 	}
@@ -138,14 +141,6 @@ func (n *Node) listen(socket net.PacketConn, o Options) (err error) {
 			HandshakeTimeout: timeout / 2, IdleTimeout: timeout / 2, KeepAlive: timeout / 10, SilenceTimeout: -1,
 		},
 	})
-	return err
-}
-
-// gate fails the TLS handshake of a node that is not a member.
-type gate struct{ node *Node }
-
-func (g gate) Admit(key weida.Fingerprint, _ []*x509.Certificate) error {
-	_, err := g.node.peer(key)
 	return err
 }
 

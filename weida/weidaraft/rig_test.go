@@ -1,6 +1,7 @@
 package weidaraft
 
 import (
+	"log/slog"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -55,7 +56,10 @@ func simulate(t *testing.T, test func(t *testing.T, a, b, c *machine)) {
 			machines[i] = &machine{
 				Server: Server(members[i], socket.LocalAddr().String()),
 				t:      t, network: network, addr: socket.LocalAddr(), key: members[i],
-				config: Options{Identity: identity, Members: members, MaxRPCBytes: lowestMaxRPCBytes},
+				config: Options{
+					Identity: identity, Members: members,
+					MaxRPCBytes: lowestMaxRPCBytes, Log: slog.New(slog.DiscardHandler),
+				},
 			}
 		}
 		for _, m := range machines {
