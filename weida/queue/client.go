@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -43,7 +45,7 @@ func newClient(runtime *weida.Runtime, addresses []string) (*client, error) {
 	c.addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
 	if c.ownsRuntime {
 		var err error
-		c.runtime, err = weida.NewRuntime(weida.Options{})
+		c.runtime, err = weida.NewRuntime(weida.Options{Log: stall.OnlyStalls(slog.Default())})
 		if err != nil {
 			return nil, err
 		}

@@ -14,9 +14,8 @@
 // carried which bytes, and whether those packets were acknowledged or declared lost. The receipt
 // settles when every byte and the FIN are acknowledged.
 //
-// quic-go traces either all of a connection's packets or none, so a link that supports receipts
-// pays a small cost per packet. Config.NoReceipts avoids it. The remaining cost applies only to
-// streams with a receipt.
+// quic-go traces either all of a connection's packets or none. Every link pays that small cost, because it
+// also detects stalls from those events. The remaining cost applies only to streams with a receipt.
 package quictransport
 
 import (
@@ -122,14 +121,13 @@ func (c Config) quicConfig(dialling bool) *quic.Config {
 	if dialling {
 		q.KeepAlivePeriod = c.KeepAlive
 	}
-	if !c.NoReceipts || c.Metered {
-		q.Tracer = func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace {
-			t := newTracker()
-			if c.Metered {
-				t.meter = newMeter(c, dialling)
-			}
-			return t
+	q.Tracer = func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace {
+		t := newTracker()
+		t.stalls.idleTimeout = c.IdleTimeout
+		if c.Metered {
+			t.meter = newMeter(c, dialling)
 		}
+		return t
 	}
 	return q
 }

@@ -116,7 +116,10 @@ func (l *link) Ping(ctx context.Context) bool {
 	return false
 }
 
-func (l *link) Abandon() {
+func (l *link) Abandon() { l.abandon("the peer is not responding") }
+
+// abandon closes the link so that this side redials, and a queue counts no delivery as failed.
+func (l *link) abandon(reason string) {
 	l.silence.abandoned.Store(true)
-	l.Close(transport.CodeNoError, "the peer is not responding")
+	l.Close(transport.CodeCanceled, reason)
 }

@@ -24,6 +24,7 @@ type tracker struct {
 	timeouts atomic.Int32 // since the last event of another kind; see pace
 	credit   streamCredit // for Linger; dialling side only
 	meter    *meter       // nil without Config.Metered
+	stalls   *stallDetector
 
 	mu       sync.Mutex
 	closeErr error // set when the link closes
@@ -67,6 +68,7 @@ func newTracker() *tracker {
 	return &tracker{
 		streams: make(map[quic.StreamID]*tracked),
 		credit:  streamCredit{raised: make(chan struct{}, 1)},
+		stalls:  newStallDetector(DefaultIdleTimeout),
 	}
 }
 
@@ -85,10 +87,14 @@ func (t *tracker) RecordEvent(ev qlogwriter.Event) {
 	case qlog.ParametersSet:
 		if e.Initiator == qlog.InitiatorRemote {
 			t.credit.initial = e.InitialMaxStreamsUni
+			t.stalls.peerIdleTimeout(e.MaxIdleTimeout)
 		}
 	case qlog.PacketSent:
 		if t.meter != nil {
 			t.meter.sent(e.Frames)
+		}
+		if e.Header.PacketType == qlog.PacketType1RTT {
+			t.stalls.sent(&e)
 		}
 		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetSent(e.Header.PacketNumber, e.Frames)
@@ -98,6 +104,9 @@ func (t *tracker) RecordEvent(ev qlogwriter.Event) {
 			t.meter.received(e.Frames)
 		}
 		t.credit.received(e.Frames)
+		if e.Header.PacketType == qlog.PacketType1RTT {
+			t.stalls.received(e.Frames)
+		}
 		if live && e.Header.PacketType == qlog.PacketType1RTT {
 			t.packetReceived(e.Frames)
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -148,7 +149,7 @@ func (d *daemon) open() error {
 	if d.runtime, err = weida.NewRuntime(weida.Options{
 		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
-		Offered: c.offer(), Capabilities: []uint64{broker.BatchCapability},
+		Offered: c.offer(), Capabilities: []uint64{broker.BatchCapability}, Log: stall.OnlyStalls(d.log),
 	}); err != nil {
 		return err
 	}

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -122,6 +124,7 @@ func (o *serveCmd) run(cmd *cobra.Command, address string) error {
 	case o.pub:
 		opts.Offered.Ordering = weida.OrderReassemble
 	}
+	opts.Log = stall.OnlyStalls(slog.Default())
 	rt, err := weida.NewRuntime(opts)
 	if err != nil {
 		return err
