@@ -522,7 +522,11 @@ type (
 	// Consumer is a peer subscribed to a queue.
 	//
 	// [session.Consumer] declares its members:
+	//   - Disconnect closes the link with SHUTDOWN. The consumer discards the deliveries that it has not
+	//     begun, and reconnects without an error.
 	//   - Done is closed when the link has ended.
+	//   - Group returns a code that all links of the same consumer share, or 0 if it announces none
+	//     (docs/weida-protocol.md, "Groups").
 	//   - Guarantees returns the guarantees negotiated for the link.
 	//   - Has reports whether the consumer has listed a code in its Options.Capabilities.
 	//   - Interrupted reports whether the link has ended while the consumer may have been working on a

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/linkgroup"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
@@ -19,7 +20,8 @@ import (
 // Filters are sent to every peer and resent after a redial. Subscriptions are not acknowledged, and
 // messages published while a link is down are missed.
 //
-// To consume from a queue, prefer package weida/queue, which manages credit and settlement.
+// To consume from a queue, prefer package weida/queue, which manages credit and settlement. It also counts as
+// one consumer with several addresses of a cluster, while a Subscriber counts as one at each address.
 type Subscriber struct {
 	subscriberLinks
 	queue   chan Incoming
@@ -28,8 +30,9 @@ type Subscriber struct {
 	mu         sync.Mutex
 	filters    []string // in subscription order
 	announcers map[*announcer]struct{}
-	credits    map[string]credits // by URL, from its first link until Disconnect
-	consumes   bool               // Grant has given credit
+	credits    map[string]credits         // by URL, from its first link until Disconnect
+	lastUsed   map[string]linkgroup.Queue // by URL, for the address through which each queue was last used
+	consumes   bool                       // Grant has given credit
 }
 
 // urlKey is the context key under which Connect tells attach the address of a link.
@@ -40,7 +43,7 @@ func (rt *Runtime) Subscriber(tlsConf ClientTLS) *Subscriber {
 	s := &Subscriber{
 		queue:   make(chan Incoming, rt.host.Options.EndpointQueue),
 		refused: make(chan error, 1), announcers: make(map[*announcer]struct{}),
-		credits: make(map[string]credits),
+		credits: make(map[string]credits), lastUsed: make(map[string]linkgroup.Queue),
 	}
 	s.subscriberLinks = subscriberLinks{links{rt.dialler.NewPeers(tlsConf)}, s}
 	s.set.Attach = s.attach
@@ -50,6 +53,7 @@ func (rt *Runtime) Subscriber(tlsConf ClientTLS) *Subscriber {
 // Connect is like Peer.Connect, and also sends the filters before returning. Over a Unix socket it
 // returns ErrUnsupported if Limits.MaxParkedReverse is negative, since no message could arrive.
 func (s *Subscriber) Connect(ctx context.Context, url string) error {
+	s.announceGroup(ctx)
 	return s.set.Connect(context.WithValue(ctx, urlKey{}, url), url)
 }
 
@@ -66,6 +70,7 @@ func (l subscriberLinks) Disconnect(url string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.credits, url)
+	delete(s.lastUsed, url)
 	return err
 }
 
@@ -220,6 +225,10 @@ type announcer struct {
 	path string
 	wake chan struct{} // signaled when there may be changes to send
 
+	queue   linkgroup.Queue
+	place   *linkgroup.Place
+	standby bool // it has sent no filters, because another link uses the queue; guarded by s.mu
+
 	// sent holds receipts for the SUBSCRIBE and CREDIT frames that may still be in flight, by
 	// filter. Only the announcer's goroutine uses it.
 	sent   map[string][]session.FrameReceipt
@@ -250,7 +259,7 @@ func (a *announcer) inheritCreditLocked() {
 }
 
 // attach sets up a new link: it routes transfers for path to the subscriber, and sends the filters and
-// their credit.
+// their credit unless the link is a standby.
 func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) error {
 	if err := c.CheckParked(); err != nil {
 		return err
@@ -263,15 +272,24 @@ func (s *Subscriber) attach(ctx context.Context, c *session.Conn, path string) e
 		grants: make(map[string]uint64),
 	}
 	a.url, _ = ctx.Value(urlKey{}).(string)
+	a.joinLine(ctx)
+	active := a.place.Active()
 	s.mu.Lock()
 	a.inheritCreditLocked()
+	a.standby = !active
+	if active {
+		a.takeOverLocked()
+	}
 	s.announcers[a] = struct{}{}
 	select {
 	case <-s.refused: // it was about an earlier link
 	default:
 	}
 	s.mu.Unlock()
-	err := a.catchUp(ctx)
+	var err error
+	if active {
+		err = a.catchUp(ctx)
+	}
 	if c.Refusal() != nil { // Recv reports it, as it would a moment later
 		err = nil
 	}
@@ -296,12 +314,18 @@ func (s *Subscriber) route(path string) error {
 	return err
 }
 
-// unregister removes the announcer. If its link was the last and was refused, it tells Recv.
+// unregister removes the announcer. If its link was the last active one and was refused, it tells Recv.
 func (a *announcer) unregister() {
+	defer a.place.Leave()
 	a.s.mu.Lock()
 	defer a.s.mu.Unlock()
 	delete(a.s.announcers, a)
-	if err := a.c.Refusal(); err != nil && len(a.s.announcers) == 0 {
+	for other := range a.s.announcers {
+		if !other.standby {
+			return
+		}
+	}
+	if err := a.c.Refusal(); err != nil {
 		select {
 		case a.s.refused <- message.Failed("subscribe", a.path, err):
 		default:
@@ -314,6 +338,16 @@ func (a *announcer) run() {
 	defer a.unregister()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	if a.standby {
+		if !a.place.Wait(a.c.Link.Done()) {
+			return
+		}
+		a.s.mu.Lock()
+		a.standby = false
+		a.takeOverLocked()
+		a.s.wakeAllLocked()
+		a.s.mu.Unlock()
+	}
 	for {
 		select {
 		case <-a.wake:

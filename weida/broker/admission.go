@@ -40,6 +40,10 @@ var errNotAllowed = errors.New("this key or user may not publish to the queue: a
 // handleRequest admits a message and confirms it. It starts a goroutine, because the body may
 // arrive slowly. replyCtx bounds the reply and outlives ctx.
 func (s *queueServer) handleRequest(ctx, replyCtx context.Context, in *weida.IncomingRequest) {
+	if id, ok := s.leaseIn(in.Body()); ok {
+		s.grantLease(ctx, in, id)
+		return
+	}
 	if !s.allowed(in.Body()) {
 		s.refuse(in, errNotAllowed)
 		return

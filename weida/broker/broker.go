@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -113,6 +114,7 @@ func New(l *weida.Listener, o Options) (*Broker, error) {
 			return nil, fmt.Errorf("queue %s: %w", qo.Path, err)
 		}
 	}
+	l.SetGroup(rand.Text())
 	for _, s := range b.queues {
 		var err error
 		if s.acceptor, err = l.QueueAcceptor(s.path, s.handleOneWay); err != nil {

@@ -20,13 +20,15 @@ var errMayNotConsume = errors.New("this key or user may not consume from the que
 type consumer struct {
 	id      ConsumerID
 	link    *weida.Consumer
+	group   uint64        // see weida.Consumer.Group
 	wake    chan struct{} // capacity 1; signals that queue may be non-empty
 	cancel  context.CancelFunc
 	batches bool // it is a hub, and takes many messages in one transfer
 
 	// Guarded by queueServer.mu.
-	queue   []Delivery
-	watched map[*weida.Cursors]*sent // deliveries awaiting a report
+	queue    []Delivery
+	watched  map[*weida.Cursors]*sent // deliveries awaiting a report
+	replaced bool                     // the consumer has subscribed on a newer link
 
 	// Also guarded by queueServer.mu: the link is not responding, or the consumer that a cluster node relays is not.
 	linkSilent, relaySilent bool
@@ -59,6 +61,9 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 	}()
 	s.update(func(q *Queue) {
 		c := s.consumerLocked(ctx, e.Consumer)
+		if c.replaced && e.Kind != weida.ConsumerGone {
+			return
+		}
 		if s.forwarded && e.Filter == uplink.SilentFilter {
 			c.relaySilent = e.Kind == weida.Subscribed
 			q.setSilent(c.id, c.silent())
@@ -67,6 +72,7 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 		key := Key{Consumer: c.id, Filter: e.Filter}
 		switch e.Kind {
 		case weida.Subscribed:
+			s.replaceOlderLocked(c)
 			refused = q.Subscribe(key)
 			if c.batches {
 				q.takesBatches(key)
@@ -90,6 +96,24 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 	})
 }
 
+// replaceOlderLocked ends the earlier links of a consumer that has reconnected or failed over. They would keep their
+// messages until the idle timeout, and later messages would be delivered first. The consumer is alive, so none of
+// them has failed.
+func (s *queueServer) replaceOlderLocked(c *consumer) {
+	if c.group == 0 {
+		return
+	}
+	for _, old := range s.byID {
+		if old.group != c.group || old.id >= c.id || old.replaced {
+			continue
+		}
+		old.replaced = true
+		s.releaseLocked(old, func(k Key) bool { return k.Consumer == old.id })
+		s.q.Close(old.id)
+		s.work.Go(func() { old.link.Disconnect("the consumer has subscribed on another connection") })
+	}
+}
+
 // consumerLocked returns the consumer for link, creating it and starting its writer if necessary.
 func (s *queueServer) consumerLocked(ctx context.Context, link *weida.Consumer) *consumer {
 	c := s.consumers[link]
@@ -99,6 +123,7 @@ func (s *queueServer) consumerLocked(ctx context.Context, link *weida.Consumer) 
 	s.lastID++
 	c = &consumer{id: s.lastID, link: link, wake: make(chan struct{}, 1), watched: map[*weida.Cursors]*sent{}}
 	c.batches = link.Has(uplink.TakesDeliveries)
+	c.group = link.Group()
 	ctx, c.cancel = context.WithCancel(ctx)
 	s.consumers[link], s.byID[c.id] = c, c
 	s.work.Go(func() { s.writeLoop(ctx, c) })

@@ -24,6 +24,11 @@ const (
 // A full queue blocks the message, those after it, and eventually the producer, because the
 // producer might not notice a refusal.
 func (s *queueServer) handleOneWay(in *weida.IncomingTransfer) {
+	if id, ok := s.leaseIn(in); ok {
+		s.releaseLease(id)
+		closeTransfer(in)
+		return
+	}
 	if !s.allowed(in) {
 		closeTransfer(in)
 		return

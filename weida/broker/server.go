@@ -37,7 +37,8 @@ type queueServer struct {
 	serveCtx       context.Context // canceled when serve stops
 	cancelServe    context.CancelFunc
 	started        time.Time
-	retryTimer     *time.Timer // fires at retryAt
+	retryTimer     *time.Timer   // fires at retryAt
+	recalled       chan struct{} // closed by handOver, under mu
 
 	mu             sync.Mutex
 	q              *Queue
@@ -48,14 +49,15 @@ type queueServer struct {
 	consumers      map[*weida.Consumer]*consumer
 	byID           map[ConsumerID]*consumer
 	lastID         ConsumerID
-	dead           []Delivery    // for the dead-letter queue
-	deadWake       chan struct{} // capacity 1; wakes sendDeadLetters
-	arrived        event.Event   // messages were stored
-	stepped        event.Event   // a step has been through the store
-	retryAt        time.Time     // when the first delay ends
-	spaceFreed     event.Event   // free capacity may have grown
-	free           int           // free capacity at the last check
-	idle           chan struct{} // created by retire; closed when nothing is outstanding
+	leases         map[leaseID]struct{} // granted and not released
+	dead           []Delivery           // for the dead-letter queue
+	deadWake       chan struct{}        // capacity 1; wakes sendDeadLetters
+	arrived        event.Event          // messages were stored
+	stepped        event.Event          // a step has been through the store
+	retryAt        time.Time            // when the first delay ends
+	spaceFreed     event.Event          // free capacity may have grown
+	free           int                  // free capacity at the last check
+	idle           chan struct{}        // created by retire; closed when nothing is outstanding
 	totals         Totals
 	storeErr       error
 	readErr        error // of the last read from the backlog
@@ -92,6 +94,7 @@ func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
 		deadWake: make(chan struct{}, 1),
 		q:        q, relays: map[Seq]*weida.Reporter{},
 		consumers: map[*weida.Consumer]*consumer{}, byID: map[ConsumerID]*consumer{},
+		recalled: make(chan struct{}), leases: map[leaseID]struct{}{},
 	}, nil
 }
 

@@ -19,6 +19,9 @@
 //	     │                    ▼
 //	     └──lost or fenced── serve
 //
+// Before a planned handover, the owner stops deliveries, and recalls the leases under which the proxies
+// forward to it (package lease).
+//
 // Each append is conditional on the stream's last sequence. Once a new owner has appended its
 // fence, the old owner's appends fail, so it cannot confirm anything.
 //
@@ -40,5 +43,5 @@
 // written by the owner, or by control if there is no owner) and node.NAME (Member, written by that
 // node). ID is a digest of the path. A connector has connector.NAME (Connector), notes.NAME and
 // status.connector.NAME. A queue is ready when its status has the current generation and the phase
-// Ready.
+// Ready. The key id holds a random name for the cluster.
 package cluster

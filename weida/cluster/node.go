@@ -21,9 +21,11 @@ import (
 
 	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster/engine"
+	"github.com/weir-agent/weir/weida/internal/lease"
 )
 
 const (
@@ -99,6 +101,7 @@ type bucketCache struct {
 	members map[string]Member
 
 	connectors map[string]Connector
+	id         string // of the cluster; empty until a node has stored one
 }
 
 func newBucketCache() bucketCache {
@@ -183,7 +186,8 @@ func (n *Node) listen() error {
 			IdleTimeout:              5 * time.Second, // a dead node holds the deliveries to its consumers this long
 		},
 		Reconnect:    weida.ReconnectPolicy{Never: true},
-		Capabilities: []uint64{broker.BatchCapability},
+		Capabilities: []uint64{broker.BatchCapability, lease.Capability},
+		Log:          stall.OnlyStalls(n.opts.Log),
 	}
 	var err error
 	n.runtime, err = weida.NewRuntime(options)
@@ -233,6 +237,7 @@ func (n *Node) Run(ctx context.Context, door Door) error {
 		case <-n.loaded:
 		case <-ctx.Done():
 		}
+		n.announceID(ctx)
 		n.updateProxies(serving)
 		n.front.OnUnknownSubscription(n.awaitQueue)
 		if n.self.Clients, err = door.Open(); err == nil {
@@ -299,6 +304,24 @@ func (n *Node) tryJoin(ctx context.Context) error {
 	}
 	n.kv = kv
 	return nil
+}
+
+// announceID lets consumers recognize the nodes of this cluster. The first node chooses the id at random, because
+// independent clusters may have the same name.
+func (n *Node) announceID(ctx context.Context) {
+	for ctx.Err() == nil {
+		n.mu.Lock()
+		id := n.cache.id
+		n.mu.Unlock()
+		if id != "" {
+			n.front.SetGroup(id)
+			return
+		}
+		call, cancel := context.WithTimeout(ctx, engine.CallTimeout)
+		_, _ = n.kv.Create(call, idKey, encode(randomName())) // the cache shows whether any node has succeeded
+		cancel()
+		time.Sleep(pollInterval)
+	}
 }
 
 // register publishes this node in the bucket.
@@ -430,16 +453,29 @@ func (n *Node) retire() {
 	n.retiring = true
 	n.mu.Unlock()
 	n.changed.Broadcast()
+	n.await(maxHandOver, func() bool {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		return len(n.owned) == 0
+	})
+	n.await(handoverTimeout, func() bool {
+		return !slices.ContainsFunc(n.Resources(), func(r Resource) bool {
+			return !r.Queue.Deleting && (n.leads(r.Queue.Stream) || r.Status.Owner == n.opts.Node)
+		})
+	})
+}
+
+// await waits up to limit for a condition on the cache or on ownership.
+func (n *Node) await(limit time.Duration, condition func() bool) {
+	timeout := time.After(limit)
 	for {
 		changed := n.changed.Next()
-		if !slices.ContainsFunc(n.Resources(), func(r Resource) bool {
-			return !r.Queue.Deleting && (n.leads(r.Queue.Stream) || r.Status.Owner == n.opts.Node)
-		}) {
+		if condition() {
 			return
 		}
 		select {
 		case <-changed:
-		case <-ctx.Done():
+		case <-timeout:
 			return
 		}
 	}

@@ -4,6 +4,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/weida/broker"
@@ -12,11 +13,34 @@ import (
 
 // ownership is a queue that this node serves, or is about to serve.
 type ownership struct {
-	generation uint64
-	cancel     context.CancelFunc
-	broker     *broker.Broker  // nil while the log is loading
-	ctx        context.Context // canceled when the node stops serving the queue
-	term       uint64          // sequence of the fence
+	generation  uint64
+	cancel      context.CancelFunc
+	broker      *broker.Broker  // nil while the log is loading
+	ctx         context.Context // canceled when the node stops serving the queue
+	term        uint64          // sequence of the fence
+	handingOver bool
+}
+
+// maxHandOver limits how long an owner prepares a planned handover, for example while a producer is in the middle
+// of a message.
+const maxHandOver = 6 * time.Second
+
+// handOverLocked stops serving a queue once its consumers and producers are ready for that.
+func (n *Node) handOverLocked(o *ownership) {
+	if o.broker == nil {
+		o.cancel()
+		return
+	}
+	if o.handingOver {
+		return
+	}
+	o.handingOver = true
+	n.work.Go(func() {
+		defer o.cancel()
+		ctx, cancel := context.WithTimeout(o.ctx, maxHandOver)
+		defer cancel()
+		o.broker.HandOver(ctx)
+	})
 }
 
 // updateOwnership starts serving the queues whose streams this node leads, and stops serving all
@@ -41,8 +65,13 @@ func (n *Node) updateOwnership(ctx context.Context) {
 		}
 	}
 	for stream, o := range n.owned {
-		if q, still := wanted[stream]; !still || q.Generation != o.generation {
+		stillLeads := slices.ContainsFunc(led, func(q Queue) bool { return q.Stream == stream })
+		q, stillWanted := wanted[stream]
+		switch {
+		case !stillLeads:
 			o.cancel()
+		case !stillWanted || q.Generation != o.generation:
+			n.handOverLocked(o)
 		}
 	}
 	for stream, q := range wanted {

@@ -60,10 +60,11 @@ type proxy struct {
 
 // ownerLink is a link to a queue's owner. It lasts until it is lost or another node becomes the owner.
 type ownerLink struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	url    string
-	peer   *weida.Peer
+	ctx       context.Context
+	cancel    context.CancelFunc
+	url       string
+	peer      *weida.Peer
+	connected chan struct{} // closed once the dial has succeeded
 }
 
 // route is the use of an ownerLink during one term. A change to the queue begins a new term.
@@ -74,6 +75,8 @@ type route struct {
 	endTerm   context.CancelFunc
 	reportCtx context.Context // canceled reportGrace after the term, or with the link
 	moved     bool            // guarded by Node.mu; the owner no longer accepts messages
+	open      bool            // guarded by Node.mu; holdLease allows new users
+	users     event.Pending   // messages being forwarded, and subscriptions
 }
 
 func newRoute(link *ownerLink, term uint64) *route {
@@ -84,6 +87,9 @@ func newRoute(link *ownerLink, term uint64) *route {
 	context.AfterFunc(r.termCtx, func() { time.AfterFunc(reportGrace, endReports) })
 	return r
 }
+
+// done ends a use of the route. The owner waits for all of them before a handover.
+func (r *route) done() { r.users.Add(-1) }
 
 // updateProxies starts proxies for new queues, updates existing ones, and stops those of deleted
 // queues.
@@ -175,8 +181,9 @@ func (e *proxy) updateRoute(ctx context.Context) {
 		if r.url == url && r.ctx.Err() == nil {
 			// The status arrives late, so the link may already carry messages for the new term.
 			r.endTerm()
-			e.route = newRoute(r.ownerLink, status.Term)
-			e.changed.Broadcast()
+			next := newRoute(r.ownerLink, status.Term)
+			e.route = next
+			n.work.Go(func() { e.holdLease(next) })
 			return
 		}
 		r.cancel()
@@ -185,11 +192,12 @@ func (e *proxy) updateRoute(ctx context.Context) {
 	if url == "" {
 		return
 	}
-	link := &ownerLink{url: url, peer: n.runtime.Peer(n.clientTLS())}
+	link := &ownerLink{url: url, peer: n.runtime.Peer(n.clientTLS()), connected: make(chan struct{})}
 	link.ctx, link.cancel = context.WithCancel(ctx)
 	r := newRoute(link, status.Term)
 	e.route = r
 	n.work.Go(func() { e.connect(r) })
+	n.work.Go(func() { e.holdLease(r) })
 }
 
 // address returns the URL of path on a node, which may be this one.
@@ -214,23 +222,26 @@ func (e *proxy) connect(r *route) {
 		e.node.opts.Log.Debug("the owner of a queue cannot be reached", "queue", e.path, "url", r.url, "error", err)
 		return
 	}
-	e.changed.Broadcast()
+	close(r.connected)
 	untilLost(r.ctx, events)
 }
 
-// owner waits for a route to the owner of the queue.
+// owner waits for a route to the owner of the queue. The caller must call its done.
 func (e *proxy) owner(ctx context.Context) (*route, error) {
 	for {
 		changed := e.changed.Next()
 		e.node.mu.Lock()
 		r, first := e.route, !e.wanted
 		e.wanted = true
-		exists := r != nil && !r.moved
+		usable := r != nil && r.open && !r.moved && r.termCtx.Err() == nil && r.peer.PeerCount() > 0
+		if usable {
+			r.users.Add(1)
+		}
 		e.node.mu.Unlock()
 		if first {
 			e.node.changed.Broadcast() // wake Node.serve to set up the route
 		}
-		if exists && r.ctx.Err() == nil && r.peer.PeerCount() > 0 {
+		if usable {
 			return r, nil
 		}
 		select {
@@ -323,7 +334,9 @@ func (e *proxy) exchange(ctx context.Context, in *weida.IncomingRequest) error {
 		if err != nil {
 			return in.Refuse(weida.CodeRejected, err.Error())
 		}
-		switch err = e.forward(ctx, r, meta, head, body, in); {
+		err = e.forward(ctx, r, meta, head, body, in)
+		r.done()
+		switch {
 		case errors.Is(err, errMoved):
 			e.node.mu.Lock()
 			r.moved = true
@@ -466,7 +479,11 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 		close(opened)
 		if err == nil {
 			defer context.AfterFunc(r.ctx, out.Cancel)()
-			err = forwardOneWay(r.reportCtx, out, head, body, in.Reporter())
+			err = forwardOneWay(out, head, body)
+			r.done()
+		}
+		if err == nil {
+			relayReports(r.reportCtx, out.Cursors(), in.Reporter())
 		}
 		if err != nil {
 			e.node.opts.Log.Debug("a message was not forwarded", "queue", e.path, "error", err)
@@ -493,7 +510,8 @@ func closeTransfer(in *weida.IncomingTransfer) {
 	}
 }
 
-// open waits for a reachable owner and opens a one-way transfer to it.
+// open waits for a reachable owner and opens a one-way transfer to it. On success, the caller must call the
+// route's done.
 func (e *proxy) open(ctx context.Context, in *weida.IncomingTransfer) (*route, *weida.OutgoingTransfer, error) {
 	meta, err := broker.Forward(in.Meta(), in.Peer())
 	if err != nil {
@@ -505,16 +523,19 @@ func (e *proxy) open(ctx context.Context, in *weida.IncomingTransfer) (*route, *
 			return nil, nil, err
 		}
 		out, err := r.peer.Open(ctx, meta)
-		if err == nil || ctx.Err() != nil || r.ctx.Err() == nil && !errors.Is(err, weida.ErrConnectionLost) {
-			return r, out, err
+		if err == nil {
+			return r, out, nil
+		}
+		r.done()
+		linkLost := r.ctx.Err() != nil || errors.Is(err, weida.ErrConnectionLost)
+		if ctx.Err() != nil || !linkLost {
+			return nil, nil, err
 		}
 	}
 }
 
-// forwardOneWay forwards a message body and relays the reports to the producer.
-func forwardOneWay(
-	ctx context.Context, out *weida.OutgoingTransfer, head []byte, body *bodyReader, r *weida.Reporter,
-) error {
+// forwardOneWay forwards a message body.
+func forwardOneWay(out *weida.OutgoingTransfer, head []byte, body *bodyReader) error {
 	defer out.Cancel()
 	_, err := out.Write(head)
 	if err == nil && !body.ended {
@@ -528,9 +549,13 @@ func forwardOneWay(
 		return err
 	}
 	receipt.Discard()
-	cursors := out.Cursors()
+	return nil
+}
+
+// relayReports relays the owner's reports on a one-way message to its producer, if that has asked for any.
+func relayReports(ctx context.Context, cursors *weida.Cursors, r *weida.Reporter) {
 	if r == nil || cursors == nil {
-		return nil
+		return
 	}
 	defer func() { _ = cursors.Close() }() // it always returns nil
 	for {
@@ -539,7 +564,7 @@ func forwardOneWay(
 			r.Report(level, offset)
 		}
 		if err != nil {
-			return nil
+			return
 		}
 	}
 }

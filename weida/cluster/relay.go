@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/linkgroup"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
@@ -137,9 +139,14 @@ func (n *Node) refuseIfUnknown(path string, c *weida.Consumer) {
 // session, so permissions are checked again.
 func (r *relay) run(ctx context.Context) {
 	for r.awaitAuthorized(ctx) {
-		route, err := r.proxy.owner(ctx)
-		if err == nil {
-			err = r.session(ctx, route)
+		route, err := r.awaitOwner(ctx)
+		if err != nil {
+			return
+		}
+		err = r.session(ctx, route)
+		route.done()
+		if r.gone() {
+			return
 		}
 		if ctx.Err() == nil {
 			r.proxy.node.opts.Log.Debug("resubscribing", "queue", r.proxy.path, "error", err)
@@ -151,7 +158,38 @@ func (r *relay) run(ctx context.Context) {
 	}
 }
 
-// session forwards the deliveries from one owner. Those still unsettled when it ends are requeued.
+// strandedAfter is how long a consumer that can fail over waits for this node to reach an owner.
+const strandedAfter = 3 * time.Second
+
+// failsOver reports whether the consumer uses one node at a time, and tries the next when its link is closed.
+func (r *relay) failsOver() bool { return r.consumer.Group() != 0 }
+
+// awaitOwner is like proxy.owner, but sends the consumer to another node if this one may be cut off.
+func (r *relay) awaitOwner(ctx context.Context) (*route, error) {
+	if !r.failsOver() {
+		return r.proxy.owner(ctx)
+	}
+	waiting, cancel := context.WithTimeout(ctx, strandedAfter)
+	defer cancel()
+	route, err := r.proxy.owner(waiting)
+	if err != nil && ctx.Err() == nil {
+		r.consumer.Disconnect("this node cannot reach an owner of the queue")
+	}
+	return route, err
+}
+
+// asConsumer returns the context for dialling the owner. By its group code, the owner recognizes the subscription
+// when the consumer fails over to another node. Each filter has its own link, and so needs its own code.
+func (r *relay) asConsumer(ctx context.Context) context.Context {
+	if !r.failsOver() {
+		return ctx
+	}
+	code := linkgroup.CodeOf(fmt.Sprintf("%d %s", r.consumer.Group(), r.filter))
+	return linkgroup.With(ctx, linkgroup.NewConsumer(code))
+}
+
+// session forwards the deliveries from one owner. Those still unsettled when it ends are requeued, and withdrawn
+// from the consumer.
 func (r *relay) session(consuming context.Context, to *route) error {
 	// The link outlives the consumer, so that the consumer's last reports reach the owner.
 	link, unlink := context.WithCancel(context.WithoutCancel(consuming))
@@ -172,12 +210,13 @@ func (r *relay) session(consuming context.Context, to *route) error {
 	}
 	events := s.Events()
 	dial, stop := context.WithTimeout(ctx, dialTimeout)
-	err := s.Connect(dial, to.url)
+	err := s.Connect(r.asConsumer(dial), to.url)
 	stop()
 	if err != nil {
 		return err
 	}
 	w := &reports{}
+	var lost atomic.Bool // the link has ended by itself
 	var stopWatching context.CancelFunc
 	w.ctx, stopWatching = context.WithCancel(link)
 	defer stopWatching()
@@ -189,6 +228,14 @@ func (r *relay) session(consuming context.Context, to *route) error {
 		if r.consumer.Interrupted() && runtime != n.forHubs { // a hub only stores, so no message has killed it
 			w.returnBegun()
 		}
+		if consuming.Err() != nil {
+			return
+		}
+		// Only the end of its link makes a consumer discard prefetched messages. After a lost link, it may also
+		// have failed over already, and subscribing again would replace its new subscription.
+		if w.oldest.id != 0 || lost.Load() && r.failsOver() {
+			r.consumer.Disconnect("the queue has restarted or moved, and delivers unsettled messages again")
+		}
 	}()
 	r.mu.Lock()
 	r.received = 0
@@ -196,6 +243,7 @@ func (r *relay) session(consuming context.Context, to *route) error {
 	n.work.Go(func() {
 		defer unlink()
 		untilLost(link, events)
+		lost.Store(link.Err() == nil)
 	})
 	n.work.Go(func() {
 		if r.forwardCredit(ctx, s) != nil {
@@ -329,12 +377,16 @@ func (r *relay) deliver(ctx context.Context, w *reports, in *weida.IncomingTrans
 		if reporter == nil {
 			return
 		}
-		switch err := cursors.Wait(w.ctx, weida.LevelProcessed, uint64(size)); {
-		case err == nil:
+		// The report may arrive just after the wait was canceled, so only its state decides.
+		_ = cursors.Wait(w.ctx, weida.LevelProcessed, uint64(size))
+		finished := cursors.Finished() // first, because the offset is final only then
+		processed, reported := cursors.Offset(weida.LevelProcessed)
+		switch {
+		case reported && processed >= uint64(size):
 			reporter.Report(weida.LevelProcessed, uint64(size))
 		case cursors.Rejected():
 			reporter.Reject()
-		case cursors.Finished(): // the consumer has returned it
+		case finished: // the consumer has returned it
 		case w.ctx.Err() != nil || r.gone():
 			w.interrupted(unreported{cursors.ID(), meta.DeliveryAttempt, receipt, reporter})
 			return

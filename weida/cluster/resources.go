@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,7 @@ const (
 	statusPrefix    = "status."
 	notesPrefix     = "notes."
 	nodePrefix      = "node."
+	idKey           = "id"
 
 	defaultMaxBytes = 64 << 20
 	defaultReplicas = 3
@@ -195,9 +197,52 @@ func (s *Spec) normalize() error {
 	return nil
 }
 
-// Create declares a queue. It fails with ErrSpec or ErrExists.
+// Create declares a queue. It fails with ErrSpec, or with ErrExists if the queue exists with other settings.
 func (n *Node) Create(ctx context.Context, spec Spec) error {
-	return n.add(ctx, Queue{Generation: 1, Stream: "Q" + randomName(), Spec: spec})
+	err := n.add(ctx, Queue{Generation: 1, Stream: "Q" + randomName(), Spec: spec})
+	now := n.queue(spec.Path)
+	if !errors.Is(err, ErrExists) || now == nil {
+		return err
+	}
+	if now.Deleting {
+		return fmt.Errorf("%w, and is being deleted: try again", err)
+	}
+	if invalid := spec.normalize(); invalid != nil {
+		return fmt.Errorf("%w, and these settings are invalid: %v", err, invalid)
+	}
+	if keys := differences(now.Spec, spec); len(keys) > 0 {
+		return fmt.Errorf("%w with other settings (%s): change it with weida queue set", err, strings.Join(keys, ", "))
+	}
+	return nil
+}
+
+// differences returns the keys for which two valid specs mean different things.
+func differences(a, b Spec) (keys []string) {
+	configA, _ := a.config()
+	configB, _ := b.config()
+	sameSet := func(a, b []string) bool {
+		set := func(list []string) []string { return slices.Compact(slices.Sorted(slices.Values(list))) }
+		return slices.Equal(set(a), set(b))
+	}
+	for key, same := range map[string]bool{
+		"replicas":        a.Replicas == b.Replicas,
+		"max_bytes":       a.MaxBytes == b.MaxBytes,
+		"max_unsettled":   a.MaxUnsettled == b.MaxUnsettled,
+		"max_attempts":    a.MaxAttempts == b.MaxAttempts,
+		"dead_letter":     a.DeadLetter == b.DeadLetter,
+		"known_ids":       cmp.Or(a.KnownIDs, broker.DefaultWindow) == cmp.Or(b.KnownIDs, broker.DefaultWindow),
+		"publish":         sameSet(a.Publish, b.Publish),
+		"consume":         sameSet(a.Consume, b.Consume),
+		"retry_delay":     configA.RetryDelay == configB.RetryDelay,
+		"max_retry_delay": configA.MaxRetryDelay == configB.MaxRetryDelay,
+		"settle_timeout":  configA.SettleTimeout == configB.SettleTimeout,
+	} {
+		if !same {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 func (n *Node) add(ctx context.Context, q Queue) error {
@@ -400,7 +445,7 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	return unavailable(retry(ctx, func(call context.Context) error { return n.kv.Purge(call, nodePrefix+name) }))
 }
 
-// putStatus writes the status of a resource, unless there is one of a later term.
+// putStatus writes the status of a resource, unless there is one of a later term or generation.
 func (n *Node) putStatus(ctx context.Context, id string, s Status) error {
 	key := statusPrefix + id
 	entry, err := n.kv.Get(ctx, key)
@@ -412,8 +457,11 @@ func (n *Node) putStatus(ctx context.Context, id string, s Status) error {
 		return err
 	}
 	var now Status
-	if json.Unmarshal(entry.Value(), &now) == nil && now.Term > s.Term {
-		return nil
+	if json.Unmarshal(entry.Value(), &now) == nil {
+		laterGeneration := now.Term == s.Term && now.ObservedGeneration > s.ObservedGeneration
+		if now.Term > s.Term || laterGeneration {
+			return nil
+		}
 	}
 	_, err = n.kv.Update(ctx, key, encode(s), entry.Revision())
 	return err
@@ -438,6 +486,9 @@ func encode(v any) []byte {
 
 // applyLocked applies one change of the bucket to the cache. The caller holds Node.mu.
 func (k *bucketCache) applyLocked(key string, value []byte) error {
+	if key == idKey {
+		return json.Unmarshal(value, &k.id)
+	}
 	tryPrefix := func(prefix string, apply func(id string) error) (bool, error) {
 		id, ok := strings.CutPrefix(key, prefix)
 		if !ok {

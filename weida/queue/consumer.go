@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/weir-agent/weir/internal/linkgroup"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -24,8 +25,8 @@ type ConsumerOptions struct {
 	Runtime *weida.Runtime
 	// Filter selects topics, as for a weida.Subscriber. The default is all topics.
 	Filter string
-	// Credit is the prefetch limit: the number of messages from each address that may be unacknowledged at a
-	// time, 64 by default. The queue's max_unsettled also applies.
+	// Credit is the prefetch limit: the number of messages from each broker or cluster that may be
+	// unacknowledged at a time, 64 by default. The queue's max_unsettled also applies.
 	Credit int
 	// MaxMessageBytes limits the body of a message, 16 MiB by default.
 	MaxMessageBytes int
@@ -51,6 +52,9 @@ type arrival struct {
 
 // DialConsumer subscribes to a queue at 1 to 64 addresses. It returns once one is connected, and fails if
 // none can be reached. ctx limits only this call. The caller must close the consumer.
+//
+// Of the addresses of one broker or cluster, it uses one at a time, and fails over to the others. It consumes from
+// all independent brokers at once.
 func DialConsumer(ctx context.Context, o ConsumerOptions, addresses ...string) (*Consumer, error) {
 	if o.Credit < 0 {
 		return nil, fmt.Errorf("dial queue: Credit is %d; it must not be negative", o.Credit)
@@ -75,8 +79,9 @@ func DialConsumer(ctx context.Context, o ConsumerOptions, addresses ...string) (
 			return nil, errors.Join(err, c.Close())
 		}
 	}
+	group := linkgroup.NewConsumer(linkgroup.NewCode())
 	err = client.connectAny(ctx, func(ctx context.Context, address string) error {
-		return c.subscriptions[address].connect(ctx, address)
+		return c.subscriptions[address].connect(linkgroup.With(ctx, group), address)
 	})
 	if err != nil {
 		return nil, errors.Join(err, c.Close())

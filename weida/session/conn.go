@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/order"
 	"github.com/weir-agent/weir/weida/report"
@@ -132,6 +133,9 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 		c.acceptUni()
 		c.account.Close()
 		c.hello.Stop()
+		if c.stalled() {
+			c.log().Warn(stall.Message, "reason", stall.Reason)
+		}
 		c.log().Info("weida connection ended", "cause", link.Err())
 		c.orders.End()
 		h.removeConn(c)
@@ -155,6 +159,12 @@ func (c *Conn) Refusal() error {
 	}
 	return fmt.Errorf("%w: %s", message.ErrRejected,
 		cmp.Or(e.Text, "there is no such queue, or its consume setting does not allow this user"))
+}
+
+// stalled reports whether either side has closed the link because it carried no data.
+func (c *Conn) stalled() bool {
+	e, ok := errors.AsType[*transport.CloseError](c.Link.Err())
+	return ok && e.Text == stall.Reason
 }
 
 // fail closes the link because of an error by the peer.
@@ -214,6 +224,9 @@ func (c *Conn) overSocket() bool {
 // so on those links it offers sequence numbers.
 func (c *Conn) ourHello() wire.Hello {
 	h := c.Host.Options.hello()
+	if group := c.ns.Group.Load(); group != 0 && len(h.Capabilities) < wire.MaxListItems {
+		h.Capabilities = append(h.Capabilities, group)
+	}
 	if c.overSocket() && !c.Host.Options.Unordered && h.Offered.Ordering == wire.OrderNone {
 		h.Offered.Ordering = wire.OrderReassemble
 	}

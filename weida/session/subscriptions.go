@@ -112,12 +112,16 @@ func (c *Consumer) Interrupted() bool {
 	}
 	e, ok := errors.AsType[*transport.CloseError](c.conn.Link.Err())
 	leftIdle := ok && e.Cause == transport.CausePeerClosed && e.Code == transport.CodeCanceled
-	return !leftIdle
+	return !leftIdle && !c.conn.stalled()
 }
 
 // Refuse tells the consumer that it gets no messages. It closes the link with REJECTED, which ends
 // all of the link's subscriptions. A Unix socket or a pipe does not carry the reason.
 func (c *Consumer) Refuse(reason string) { c.conn.Link.Close(transport.CodeRejected, reason) }
+
+// Disconnect closes the link with SHUTDOWN. The consumer discards the deliveries that it has not begun, and
+// reconnects without an error.
+func (c *Consumer) Disconnect(reason string) { c.conn.Link.Close(transport.CodeShutdown, reason) }
 
 // Open opens a one-way transfer to the consumer, blocking while its stream limit is reached.
 // Canceling ctx cancels the transfer. The transfer has a sequence number only if the link does not

@@ -4,82 +4,151 @@ package broker
 
 import (
 	"flag"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/test/launchtest"
-	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
-// TestConsumerBehaviour holds the consumers of all clients to one behaviour. It tests the Go client, or the
-// driver whose command follows -args, as each other client's check.sh does.
+// TestConsumerBehaviour holds the consumers of all clients to one behaviour, on one broker and on a cluster of three
+// nodes. It tests the Go client, or the driver whose command follows -args, as each other client's check.sh does.
 //
-// A driver gets a queue's QUIC and web addresses, and consumes with its client's defaults. Each message is
-// "NAME VERB N". The driver prints NAME on a line, and then acts on VERB:
+// A driver gets a queue's QUIC addresses and its web addresses, each as a comma-separated list. It consumes from all
+// addresses of one kind, with its client's defaults. Each message is "NAME VERB N". The driver prints NAME on a line,
+// and then acts on VERB:
 //
 //	wait     wait for N ms, as for a database, and settle
 //	block    the same, but without letting an event loop run
 //	requeue  return the message on its first N deliveries, and settle it on the next
+//	reject   reject the message
 //	leave    settle, leave the loop and close
 //	abandon  leave the loop and close without settling, as an exception does
+//	crash    exit after N ms, without closing
 func TestConsumerBehaviour(t *testing.T) {
 	testtier.Full(t)
 	driver := flag.Args()
 	if len(driver) == 0 {
 		driver = []string{launchtest.Build(t, "cmd/weida/e2e/broker/testdata/consumer")}
 	}
-	for name, scenario := range map[string]func(*consumerRig){
+	run := func(setup string, nodes int, scenarios map[string]func(*consumerRig)) {
+		for name, scenario := range scenarios {
+			t.Run(setup+"/"+name, func(t *testing.T) {
+				t.Parallel()
+				scenario(&consumerRig{T: t, driver: driver, size: nodes})
+			})
+		}
+	}
+	run("one broker", 1, consumerScenarios())
+	run("cluster", 3, consumerScenarios())
+	run("cluster", 3, clusterScenarios())
+}
+
+// defaultPrefetch is that of every client.
+const defaultPrefetch = 64
+
+func consumerScenarios() map[string]func(*consumerRig) {
+	return map[string]func(*consumerRig){
 		"one handler outlasts the idle timeout": func(r *consumerRig) {
-			r.start(1, `idle_timeout = "6s"`)
+			r.start(queueSetup{maxAttempts: 1, idleTimeout: "6s"})
 			r.wantOnce(slices.Concat(r.send(1, "wait 8000"), r.send(3, "wait 0")))
 		},
 		"blocking handlers outlast the idle timeout": func(r *consumerRig) {
-			r.start(1, `idle_timeout = "6s"`)
+			r.start(queueSetup{maxAttempts: 1, idleTimeout: "6s"})
 			r.wantOnce(r.send(60, "block 150"))
 		},
 		"a returned message comes again": func(r *consumerRig) {
-			r.start(3, "")
+			r.start(queueSetup{maxAttempts: 3})
 			names := r.send(5, "requeue 2")
 			r.wantOnce(slices.Repeat(names, 3))
 		},
+		"a rejected message is a dead letter at once": func(r *consumerRig) {
+			r.start(queueSetup{maxAttempts: 1_000_000})
+			bad := r.send(1, "reject 0")
+			good := r.send(3, "wait 0")
+			p := r.consume()
+			r.await(0, 1)
+			r.wantDeadLetter(bad[0] + " reject 0")
+			r.wantRuns(p, slices.Concat(bad, good))
+		},
 		"bad messages do not block good ones": func(r *consumerRig) {
-			r.start(1_000_000, "")
+			r.start(queueSetup{maxAttempts: 1_000_000})
 			r.send(70, "requeue 1000000")
 			r.send(70, "wait 0")
 			r.consume()
 			r.await(70, 0)
 		},
+		"strict order holds during a retry": func(r *consumerRig) {
+			r.start(queueSetup{maxAttempts: 5, maxUnsettled: 1})
+			before, retried, after := r.send(30, "wait 10"), r.send(1, "requeue 2"), r.send(30, "wait 0")
+			r.wantRuns(r.consume(), slices.Concat(before, slices.Repeat(retried, 3), after))
+		},
+		"one consumer has one prefetch window": func(r *consumerRig) {
+			r.start(queueSetup{maxAttempts: 1})
+			r.send(1, "wait 1000") // time to connect to every address
+			busy := r.send(1, "wait 600000")
+			r.send(3*defaultPrefetch, "wait 0")
+			p := r.consume()
+			p.AwaitText(p.Out, weidatest.Contains(busy[0]))
+			r.until("prefetched messages", func(q, _ brokerapi.Queue) bool {
+				if q.Consumers > 1 || q.Unsettled > defaultPrefetch {
+					r.Fatalf("the queue counts %d consumers with %d unsettled messages", q.Consumers, q.Unsettled)
+				}
+				return q.Unsettled >= defaultPrefetch-1
+			})
+		},
 		"leaving the loop costs no attempt": func(r *consumerRig) {
-			r.start(1, "")
+			r.start(queueSetup{maxAttempts: 1})
 			for i, name := range r.send(3, "leave 0") {
 				r.consume().Wait().Want(r.T, 0, name+"\n", "")
 				r.await(2-i, 0)
 			}
 		},
 		"only the abandoned message loses an attempt": func(r *consumerRig) {
-			r.start(1, "")
+			r.start(queueSetup{maxAttempts: 1})
 			r.send(2, "wait 0")
 			bad := r.send(1, "abandon 0")
 			r.send(3, "wait 0")
 			r.consume().Wait()
 			r.await(3, 1)
-			weidatest.Run(r.T, nil, "queue", "peek", "/dead", "--raw", "--admin", r.admin).
-				Want(r.T, 0, bad[0]+" abandon 0", "")
+			r.wantDeadLetter(bad[0] + " abandon 0")
 		},
-		"the broker is killed and restarted": func(r *consumerRig) {
-			r.start(5, "")
+		"a crash costs one attempt": func(r *consumerRig) {
+			r.start(queueSetup{maxAttempts: 1, idleTimeout: "6s"})
+			bad := r.send(1, "crash 1000")
+			r.send(3*defaultPrefetch, "wait 0")
+			r.consume().Wait()
+			r.await(3*defaultPrefetch, 1)
+			r.wantDeadLetter(bad[0] + " crash 1000")
+		},
+		"independent queues are all consumed": func(r *consumerRig) {
+			other := &consumerRig{T: r.T, size: r.size, sent: 100}
+			r.start(queueSetup{maxAttempts: 1})
+			other.start(queueSetup{maxAttempts: 1})
+			names := slices.Concat(r.send(5, "wait 0"), other.send(5, "wait 0"))
+			r.quic = append(r.quic, other.quic...)
+			r.web = append(r.web, other.web...)
+			r.wantOnce(names)
+		},
+		"a planned stop repeats only the job in progress": func(r *consumerRig) {
+			r.wantFewRepeats(func() {
+				n := r.owner()
+				n.process.MustStop()
+				n.launch(r)
+			})
+		},
+		"every broker is killed and restarted": func(r *consumerRig) {
+			r.start(queueSetup{maxAttempts: 5})
 			names := r.send(40, "wait 20")
 			p := r.consume()
 			p.AwaitText(p.Out, weidatest.Contains(names[5]))
-			r.broker.Kill()
+			for _, n := range r.nodes {
+				n.process.Kill()
+			}
 			r.launch()
 			names = append(names, r.send(10, "wait 0")...)
 			r.await(0, 0)
@@ -88,100 +157,98 @@ func TestConsumerBehaviour(t *testing.T) {
 			}
 		},
 		"the queue does not exist": func(r *consumerRig) {
-			r.start(1, "")
-			r.addresses = []string{r.addresses[0] + "q", r.addresses[1] + "q"}
+			r.start(queueSetup{maxAttempts: 1})
+			for i := range r.nodes {
+				r.quic[i] += "q"
+				r.web[i] += "q"
+			}
 			r.consume().Wait().Want(r.T, 1, "", `there is no queue "/qq"`)
 		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			scenario(&consumerRig{T: t, driver: driver})
-		})
 	}
 }
 
-// consumerRig is a broker with the queues /q and /dead, and a way to start consumers of /q.
-type consumerRig struct {
-	*testing.T
-	driver      []string
-	file, admin string
-	broker      *weidatest.Process
-	addresses   []string
-	sent        int
-}
-
-// start starts the broker. settings go into its [broker] section.
-func (r *consumerRig) start(maxAttempts int, settings string) {
-	dir, err := os.MkdirTemp("", "weida") // the name of the test would make it too long for a socket
-	weidatest.Succeed(r.T, err)
-	r.Cleanup(func() { weidatest.Succeed(r.T, os.RemoveAll(dir)) })
-	r.file = filepath.Join(dir, "broker.toml")
-	r.admin = filepath.Join(dir, "admin.sock")
-	weidatest.Succeed(r.T, os.WriteFile(r.file, fmt.Appendf(nil, `
-		trust.anybody = true
-		admin.listen = ""
-		web.listen = [%q]
-		[broker]
-		data_dir = %q
-		listen = [%q]
-		socket = "none"
-		%s
-		[[queue]]
-		path = "/q"
-		retry_delay = "100ms"
-		max_attempts = %d
-		dead_letter = "/dead"
-		[[queue]]
-		path = "/dead"
-		`, testaddr.Reserve(r.T), dir, testaddr.Reserve(r.T), settings, maxAttempts), 0o600))
-	r.launch()
-}
-
-func (r *consumerRig) launch() {
-	var urls []string
-	r.broker, urls = weidatest.Broker(r.T, r.file, 2)
-	r.addresses = []string{urls[0], urls[2]}
-}
-
-// send queues n messages with an instruction, and returns their names, which sort in that order.
-func (r *consumerRig) send(n int, instruction string) (names []string) {
-	var lines strings.Builder
-	for range n {
-		r.sent++
-		name := fmt.Sprintf("m%03d", r.sent)
-		names = append(names, name)
-		fmt.Fprintln(&lines, name, instruction)
+// clusterScenarios returns those that one broker has no equivalent of.
+func clusterScenarios() map[string]func(*consumerRig) {
+	return map[string]func(*consumerRig){
+		"node drain repeats only the job in progress": func(r *consumerRig) {
+			r.wantFewRepeats(func() { r.command("node", "drain", r.owner().name) })
+		},
+		"queue set repeats only the job in progress": func(r *consumerRig) {
+			r.wantFewRepeats(func() { r.command("queue", "set", "/q", "--retry-delay", "200ms", patiently) })
+		},
+		"strict order holds while each node hangs in turn": func(r *consumerRig) {
+			r.start(queueSetup{maxAttempts: 1_000_000, maxUnsettled: 1})
+			names := r.send(30, "wait 10")
+			p := r.consume()
+			for i, n := range r.nodes {
+				p.AwaitText(p.Out, weidatest.Contains(names[len(names)-30]))
+				n.process.Signal(syscall.SIGSTOP)
+				p.AwaitText(p.Out, weidatest.Contains(names[len(names)-1]))
+				n.process.Signal(syscall.SIGCONT)
+				if i < len(r.nodes)-1 {
+					r.command("queue", "list", patiently)
+					names = append(names, r.send(30, "wait 10")...)
+				}
+			}
+			if got := firstRuns(p.Out.String()); !slices.Equal(got, names) {
+				r.Errorf("the handler first ran on %v, want %v", got, names)
+			}
+		},
 	}
-	weidatest.Run(r.T, strings.NewReader(lines.String()), "send", r.addresses[0]).Want(r.T, 0, "", "")
+}
+
+// firstRuns returns the names in a driver's output, without their repeats.
+func firstRuns(output string) (names []string) {
+	for name := range strings.FieldsSeq(output) {
+		if !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
 	return names
 }
 
-func (r *consumerRig) consume() *weidatest.Process {
-	return weidatest.StartCommand(r.T, nil, nil, exec.Command(r.driver[0], slices.Concat(r.driver[1:], r.addresses)...))
-}
-
-// await waits until the queues have that many messages, none of them with a consumer.
-func (r *consumerRig) await(left, dead int) {
-	r.Helper()
-	client := brokerapi.NewClient(r.admin)
-	launchtest.Until(r.T, fmt.Sprintf("%d messages and %d dead letters", left, dead), func() bool {
-		queues, err := client.Queues(r.Context())
-		weidatest.Succeed(r.T, err)
-		if queues[1].Messages > dead {
-			r.Fatalf("there are %d dead letters, want %d", queues[1].Messages, dead)
-		}
-		return queues[0].Messages == left && queues[0].Unsettled+queues[0].Dead == 0 && queues[1].Messages == dead
-	})
+// wantFewRepeats calls handOver while a consumer has a full window of jobs that it is too slow to finish.
+func (r *consumerRig) wantFewRepeats(handOver func()) {
+	const mostRepeats = 5 // the job in progress, and any whose settlement is on its way
+	r.start(queueSetup{maxAttempts: 1})
+	names := r.send(90, "wait 60")
+	p := r.consume()
+	p.AwaitText(p.Out, weidatest.Contains(names[2]))
+	handOver()
+	r.await(0, 0)
+	output := p.AwaitText(p.Out, func(s string) bool { return len(firstRuns(s)) == len(names) })
+	repeats := strings.Count(output, "\n") - len(names)
+	r.Logf("%d of %d jobs ran twice", repeats, len(names))
+	if repeats > mostRepeats {
+		r.Errorf("want at most %d repeats", mostRepeats)
+	}
 }
 
 // wantOnce lets a consumer empty the queue, and checks that its handler ran once for each element of names.
 func (r *consumerRig) wantOnce(names []string) {
 	p := r.consume()
 	r.await(0, 0)
-	got := strings.Fields(p.AwaitText(p.Out, func(s string) bool { return strings.Count(s, "\n") >= len(names) }))
+	got := awaitRuns(p, len(names))
 	slices.Sort(got)
 	slices.Sort(names)
 	if !slices.Equal(got, names) {
 		r.Errorf("the handler ran on %v, want %v", got, names)
+	}
+}
+
+// wantRuns checks that the handler runs on names, in that order.
+func (r *consumerRig) wantRuns(p *weidatest.Process, names []string) {
+	if got := awaitRuns(p, len(names)); !slices.Equal(got, names) {
+		r.Errorf("the handler ran on %v, want %v", got, names)
+	}
+}
+
+func awaitRuns(p *weidatest.Process, n int) []string {
+	return strings.Fields(p.AwaitText(p.Out, func(s string) bool { return strings.Count(s, "\n") >= n }))
+}
+
+func (r *consumerRig) wantDeadLetter(body string) {
+	if got := r.command("queue", "peek", "/dead", "--raw"); got != body {
+		r.Errorf("the dead letter is %q, want %q", got, body)
 	}
 }

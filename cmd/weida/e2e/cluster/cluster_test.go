@@ -53,7 +53,7 @@ func TestCluster(t *testing.T) {
 	cluster("queue", "create", "/q2", "--max-bytes", "5GB").Want(t, 1, "", "cluster.max_store")
 	cluster("queue", "set", "/q", "--max-bytes", "5GB").Want(t, 1, "", "cluster.max_store")
 	cluster("queue", "set", "/q", "--replicas", "5").Want(t, 1, "", "cluster.peers")
-	cluster("queue", "create", "/q").Want(t, 1, "", "already exists")
+	cluster("queue", "create", "/q", "--max-unsettled", "1").Want(t, 1, "", "already exists")
 	cluster("queue", "create", "/q2", "--replicas", "2").Want(t, 1, "", "3 or 5")
 	cluster("queue", "create", "/q2", "--max-attempts", "2", "--dead-letter", "/none").Want(t, 1, "", "create it first")
 

@@ -19,15 +19,6 @@ import (
 	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
-// site is a cluster under load, on which a test follows docs/cluster.md. Its queue /orders has clients with a
-// ledger, and /kept has a backlog that nobody consumes before the end.
-type site struct {
-	t       *testing.T
-	nodes   []*weidatest.ClusterNode
-	dir     string // has NAME/admin.sock for each node, as in the manual
-	clients *weidatest.Clients
-}
-
 const keptMessages = 200
 
 // newSite starts size nodes. The others, up to five, are not configured.
@@ -49,17 +40,6 @@ func newSite(t *testing.T, size int) *site {
 	t.Cleanup(s.clients.End)
 	s.clients.Ledger.AwaitProgress(t)
 	return s
-}
-
-func (s *site) try(args ...string) weidatest.Result {
-	return weidatest.Run(s.t, nil, append(args, "--admin", s.nodes[0].Admin())...)
-}
-
-func (s *site) must(args ...string) {
-	s.t.Helper()
-	if r := s.try(args...); r.Code != 0 {
-		s.t.Fatalf("%v: %s", args, r.Err)
-	}
 }
 
 // step runs a code block of a section of the manual, counting from 1.

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/internal/linkgroup"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -84,6 +85,9 @@ func (o *subCmd) run(cmd *cobra.Command, addresses []string) (err error) {
 			return err
 		}
 	}
+	if o.queue {
+		ctx = linkgroup.With(ctx, linkgroup.NewConsumer(linkgroup.NewCode()))
+	}
 	if err := o.connectAny(ctx, sub, addresses); err != nil {
 		return err
 	}
@@ -131,12 +135,15 @@ func (o *subCmd) grant(sub *weida.Subscriber) {
 		for _, f := range o.filters {
 			_ = sub.Grant(f, limit) // fails while disconnected; retried on reconnect
 		}
-		for connected := false; !connected; {
+		for changed := false; !changed; {
 			event, err := events.Next(context.Background())
 			if err != nil {
 				return
 			}
-			_, connected = event.(weida.Connected)
+			switch event.(type) {
+			case weida.Connected, weida.Retrying: // a standby takes over without connecting
+				changed = true
+			}
 		}
 	}
 }

@@ -16,6 +16,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/linkgroup"
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -119,7 +121,9 @@ func New(o Options, hub Hub) (*Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("source.weida: %w", err)
 	}
-	s.runtime, err = weida.NewRuntime(o.runtime())
+	options := o.runtime()
+	options.Log = stall.OnlyStalls(hub.Logger)
+	s.runtime, err = weida.NewRuntime(options)
 	if err != nil {
 		return nil, err
 	}
@@ -177,8 +181,9 @@ func (s *Source) Run(ctx context.Context) error {
 	if s.replier != nil {
 		s.work.Go(func() { s.serve(ctx) })
 	}
+	consuming := linkgroup.With(ctx, linkgroup.NewConsumer(linkgroup.NewCode()))
 	for _, url := range s.set.urls() {
-		s.work.Go(func() { s.consume(ctx, url) })
+		s.work.Go(func() { s.consume(consuming, url) })
 	}
 	s.work.Wait()
 	_, err := s.runtime.Drain(leaveTimeout)

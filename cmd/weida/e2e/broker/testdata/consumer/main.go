@@ -6,19 +6,20 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/weida/queue"
 )
 
 func main() {
-	if err := consume(context.Background(), os.Args[1]); err != nil {
+	if err := consume(context.Background(), strings.Split(os.Args[1], ",")); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func consume(ctx context.Context, address string) error {
-	consumer, err := queue.DialConsumer(ctx, queue.ConsumerOptions{}, address)
+func consume(ctx context.Context, addresses []string) error {
+	consumer, err := queue.DialConsumer(ctx, queue.ConsumerOptions{}, addresses...)
 	if err != nil {
 		return err
 	}
@@ -39,6 +40,12 @@ func consume(ctx context.Context, address string) error {
 		case verb == "requeue" && job.Attempt <= n:
 			job.Requeue()
 			continue
+		case verb == "reject":
+			job.Reject()
+			continue
+		case verb == "crash":
+			time.Sleep(time.Duration(n) * time.Millisecond)
+			os.Exit(3)
 		case verb == "wait", verb == "block":
 			time.Sleep(time.Duration(n) * time.Millisecond)
 		}

@@ -1,0 +1,140 @@
+//go:build cluster
+
+package cluster
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
+	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/weida"
+	queues "github.com/weir-agent/weir/weida/queue"
+)
+
+// numbered returns a producer's nth message. Some are larger than what a node keeps for a resend.
+func numbered(producer, n int) []byte {
+	padding := 100
+	if n%100 == 99 {
+		padding = 100 << 10
+	}
+	return fmt.Appendf(nil, "%d %d %s", producer, n, strings.Repeat("x", padding))
+}
+
+// oneWayLoad is a producer on each node that sends to /q without confirms.
+type oneWayLoad struct {
+	t     *testing.T
+	nodes []*weidatest.ClusterNode
+	stop  atomic.Bool
+	sent  []chan int
+}
+
+func startOneWayLoad(t *testing.T, nodes []*weidatest.ClusterNode) *oneWayLoad {
+	rt, err := weida.NewRuntime(weida.Options{})
+	weidatest.Succeed(t, err)
+	t.Cleanup(func() { weidatest.Succeed(t, rt.Shutdown()) })
+	l := &oneWayLoad{t: t, nodes: nodes}
+	for i, node := range nodes {
+		pusher := rt.Pusher(weida.ClientTLS{})
+		weidatest.Succeed(t, pusher.Connect(t.Context(), node.URL("/q")))
+		sent := make(chan int, 1)
+		l.sent = append(l.sent, sent)
+		go func() {
+			pace := time.NewTicker(4 * time.Millisecond)
+			defer pace.Stop()
+			n := 0
+			for ; !l.stop.Load(); n++ {
+				body := numbered(i, n)
+				// A full queue blocks only a message whose length it knows.
+				if pusher.Send(t.Context(), weida.Meta{ContentLen: uint64(len(body))}, body) != nil {
+					break
+				}
+				<-pace.C
+			}
+			sent <- n
+		}()
+	}
+	return l
+}
+
+func (l *oneWayLoad) await(what string, condition func(brokerapi.Queue) bool) {
+	launchtest.Until(l.t, what, func() bool {
+		q := weidatest.ListQueues(l.t, l.nodes[0])[0]
+		return !q.Unknown && condition(q)
+	})
+}
+
+// finish checks that the queue has each producer's messages once, whole and in order.
+func (l *oneWayLoad) finish() {
+	t := l.t
+	l.stop.Store(true)
+	left := 0
+	for _, sent := range l.sent {
+		left += <-sent
+	}
+	t.Logf("%d messages were sent", left)
+	consumer, err := queues.DialConsumer(t.Context(), queues.ConsumerOptions{}, l.nodes[0].Socket("/q"))
+	weidatest.Succeed(t, err)
+	defer consumer.Close()
+	defer time.AfterFunc(weidatest.TestTimeout, func() { _ = consumer.Close() }).Stop()
+	next := make([]int, len(l.nodes))
+	for job, err := range consumer.Messages(t.Context()) {
+		weidatest.Succeed(t, err)
+		producer := int(job.Body[0] - '0')
+		if !bytes.Equal(job.Body, numbered(producer, next[producer])) {
+			t.Fatalf("got the message %.12q, want number %d of that producer", job.Body, next[producer])
+		}
+		job.Ack()
+		next[producer]++
+		if left--; left == 0 {
+			return
+		}
+	}
+	t.Fatalf("%d messages are missing", left)
+}
+
+func TestClusterKeepsOneWayMessagesThroughHandovers(t *testing.T) {
+	t.Parallel()
+	s := idleSite(t)
+	s.must("queue", "create", "/q", weidatest.Patiently, "--max-bytes", "200KiB")
+	load := startOneWayLoad(t, s.nodes)
+	awaitProgress := func() {
+		load.await("messages at the new owner", func(q brokerapi.Queue) bool { return q.Admitted > 150 })
+	}
+
+	// The owner holds messages that do not fit, and their producers are blocked.
+	awaitProgress()
+	owner := weidatest.Owner(t, s.nodes, "/q")
+	load.await("a full queue", func(q brokerapi.Queue) bool { return q.Bytes > 90<<10 })
+	s.must("queue", "set", "/q", weidatest.Patiently, "--max-bytes", "500MB")
+	awaitProgress()
+	s.must("queue", "set", "/q", weidatest.Patiently, "--max-unsettled", "500")
+	awaitProgress()
+	s.must("node", "drain", owner.Name)
+	load.await("another owner", func(q brokerapi.Queue) bool {
+		return strings.HasPrefix(q.State, "ready on") && q.State != "ready on "+owner.Name
+	})
+	awaitProgress()
+	load.finish()
+}
+
+// A consumer uses one node at a time, so a node that is cut off from the others must not keep it.
+func TestClusterNodeWithoutAnOwnerSendsItsConsumersAway(t *testing.T) {
+	t.Parallel()
+	s := idleSite(t)
+	s.must("queue", "create", "/q", weidatest.Patiently, "--consume", "*")
+	owner := weidatest.Owner(t, s.nodes, "/q")
+	others := slices.DeleteFunc(slices.Clone(s.nodes), func(n *weidatest.ClusterNode) bool { return n == owner })
+	consumer := weidatest.Start(t, nil, nil, "sub", "--queue", others[0].URL("/q"))
+	weidatest.Run(t, nil, "request", owner.URL("/q"), "--data", "hello").Want(t, 0, "\n", "")
+	consumer.AwaitText(consumer.Out, weidatest.Contains("hello"))
+	owner.P.Kill()
+	others[1].P.Kill()
+	consumer.AwaitText(consumer.Log, weidatest.Contains("cannot reach an owner"))
+}
