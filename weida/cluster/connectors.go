@@ -49,7 +49,7 @@ func (s *ConnectorSpec) Address() string { return cmp.Or(s.From, s.To) }
 
 // Connector is the resource of a connector. The owner of its queue runs it.
 type Connector struct {
-	// Generation increases each time a connector is created under the same name.
+	// Generation increases with each change, and when a connector is created again under the same name.
 	Generation uint64        `json:"generation"`
 	Spec       ConnectorSpec `json:"spec"`
 }
@@ -75,11 +75,12 @@ func (n *Node) CreateConnector(ctx context.Context, spec ConnectorSpec) error {
 	return n.commit(ctx, connectorPrefix+spec.Name, func() (any, error) {
 		generation, all := n.seen()+1, n.connectors()
 		for _, c := range all {
-			if c.Spec == spec { // an earlier attempt succeeded but its reply was lost
+			if c.Spec == spec { // a repeated request, or the reply to an earlier attempt was lost
 				return c, nil
 			}
 			if c.Spec.Name == spec.Name {
-				return nil, fmt.Errorf("connector %s: %w", spec.Name, ErrExists)
+				return nil, fmt.Errorf("connector %s: %w with other settings: change it with weida connector set",
+					spec.Name, ErrExists)
 			}
 		}
 		if len(all) >= maxConnectors {
@@ -90,6 +91,43 @@ func (n *Node) CreateConnector(ctx context.Context, spec ConnectorSpec) error {
 		}
 		return Connector{Generation: generation, Spec: spec}, nil
 	})
+}
+
+// SetConnector changes the spec of a connector, except for its name and queue. Unless the spec stays the same, the
+// connector then reconnects. It fails with ErrSpec or ErrNotFound.
+func (n *Node) SetConnector(ctx context.Context, name string, change func(*ConnectorSpec) error) error {
+	invalid := func(err error) error { return fmt.Errorf("connector %s: %w: %w", name, ErrSpec, err) }
+	return n.commit(ctx, connectorPrefix+name, func() (any, error) {
+		all := n.connectors()
+		i := slices.IndexFunc(all, func(c Connector) bool { return c.Spec.Name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("connector %s: %w", name, ErrNotFound)
+		}
+		now := all[i]
+		spec := now.Spec
+		if err := change(&spec); err != nil {
+			return nil, invalid(err)
+		}
+		if spec == now.Spec {
+			return now, nil
+		}
+		if spec.Name != name || spec.Queue != now.Spec.Queue {
+			return nil, invalid(errors.New("its name and queue cannot change; delete it and create another"))
+		}
+		if err := (*connectors.Spec)(&spec).Check(true); err != nil {
+			return nil, invalid(err)
+		}
+		return Connector{Generation: n.seen() + 1, Spec: spec}, nil
+	})
+}
+
+// BackupConnectors returns the specs of all connectors, sorted by name. They include passwords and private keys.
+func (n *Node) BackupConnectors() []ConnectorSpec {
+	specs := []ConnectorSpec{}
+	for _, c := range n.connectors() {
+		specs = append(specs, c.Spec)
+	}
+	return specs
 }
 
 // DeleteConnector deletes a connector, which stops it.
@@ -214,7 +252,7 @@ func sendToOwner(ctx context.Context, to *weida.Requester, meta weida.Meta, body
 }
 
 // bucketNotes keeps a connector's notes in the bucket. They outlast the connector, as its session on the
-// server does, because a connector is changed by deleting and creating it.
+// server does.
 type bucketNotes struct {
 	kv  jetstream.KeyValue
 	key string

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster"
@@ -69,7 +70,7 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	rt, err := weida.NewRuntime(weida.Options{
 		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
-		Offered: cluster.Guarantees(), Capabilities: []uint64{broker.BatchCapability},
+		Offered: cluster.Guarantees(), Capabilities: []uint64{broker.BatchCapability}, Log: stall.OnlyStalls(log),
 	})
 	if err != nil {
 		return err
@@ -218,6 +219,19 @@ func (n *node) routes(local bool) http.Handler {
 			writeResult(w, n.node.CreateConnector(r.Context(), spec))
 		}
 	})
+	mux.HandleFunc("PATCH /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
+		var changes json.RawMessage
+		if !decode(w, r, &changes) {
+			return
+		}
+		writeResult(w, n.node.SetConnector(r.Context(), r.FormValue("name"), func(s *cluster.ConnectorSpec) error {
+			d := json.NewDecoder(bytes.NewReader(changes))
+			d.DisallowUnknownFields()
+			return d.Decode(s)
+		}))
+	})
+	mux.HandleFunc("GET /api/v1/backup/connectors",
+		func(w http.ResponseWriter, _ *http.Request) { httpadmin.JSON(w, n.node.BackupConnectors()) })
 	mux.HandleFunc("DELETE /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
 		writeResult(w, n.node.DeleteConnector(r.Context(), r.FormValue("name")))
 	})

@@ -3,24 +3,26 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/secretfile"
 	"github.com/weir-agent/weir/internal/units"
-	"github.com/weir-agent/weir/weida/cluster"
 )
 
-// addConnectorCommands adds create and delete to `weida connector`.
+// addConnectorCommands adds create, set and delete to `weida connector`.
 func addConnectorCommands(connector *cobra.Command) {
-	connector.AddCommand(newConnectorCreate(), newConnectorDelete())
+	connector.AddCommand(newConnectorCreate(), newConnectorSet(), newConnectorDelete())
 }
 
 func newConnectorCreate() *cobra.Command {
@@ -34,80 +36,131 @@ func newConnectorCreate() *cobra.Command {
 			"  weida connector create archive --queue /orders --to kafka://10.0.0.8/orders",
 		Args: cobra.ExactArgs(1),
 	}
-	var spec cluster.ConnectorSpec
-	cmd.Flags().StringVar(&spec.Queue, "queue", "", "path of the queue")
-	cmd.Flags().StringVar(&spec.From, "from", "", "address to receive messages from")
-	cmd.Flags().StringVar(&spec.To, "to", "", "address to send the queue's messages to")
-	cmd.Flags().BoolVar(&spec.Listen, "listen", false, "zmq, nng: listen at the address, on the queue's owner")
-	cmd.Flags().BoolVar(&spec.Lossy, "lossy", false, "accept message loss with a protocol that has no "+
-		"acknowledgements")
-	cmd.Flags().StringVar(&spec.Convert, "convert", "", "parts of a message to forward: labels, body or topic-frame "+
-		"(default labels)")
-	maxBytes := cmd.Flags().String("max-message-bytes", "", "maximum body size, like 4MiB (default no limit, or "+
-		"1MiB from zmq and nng)")
-	cmd.Flags().IntVar(&spec.MaxInFlight, "max-in-flight", 0, "maximum messages forwarded concurrently (default "+
-		"256, or 16 per peer for zmq and nng)")
-	cmd.Flags().IntVar(&spec.MaxConnections, "max-connections", 0, "with --listen: maximum connections (default 64)")
-	login := &spec.Login
-	cmd.Flags().StringVar(&login.SASL, "sasl", "", "SASL mechanism for Kafka: plain, scram-sha-256 or scram-sha-512 "+
-		"(default plain)")
-	files := map[string]*string{
-		"password-file": &login.Password, "ca-file": &login.CA, "cert-file": &login.Cert, "key-file": &login.Key,
-	}
-	cmd.Flags().String("password-file", "", "file with the password of the user in the address")
-	cmd.Flags().String("ca-file", "", "certificate authorities to trust instead of the system's, PEM")
-	cmd.Flags().String("cert-file", "", "client certificate for mutual TLS (mTLS), PEM")
-	cmd.Flags().String("key-file", "", "key of the client certificate, PEM")
-	wait := cmd.Flags().Duration("wait", 30*time.Second, "how long to wait until it is connected; 0: do not wait")
+	queue := cmd.Flags().String("queue", "", "path of the queue")
+	wait := connectorFlags(cmd)
 	withClient(cmd, func(client *brokerapi.Client, args []string) error {
-		spec.Name = args[0]
-		if *maxBytes != "" {
-			n, err := units.ParseSize(*maxBytes)
-			if err != nil {
-				return command.Usage(fmt.Errorf("--max-message-bytes: %w", err))
-			}
-			spec.MaxMessageBytes = int(n)
-		}
-		for flag, content := range files {
-			if err := readFile(cmd, flag, content); err != nil {
-				return err
-			}
-		}
-		if err := send(cmd.Context(), client, http.MethodPost, "/api/v1/connectors", spec); err != nil || *wait == 0 {
+		fields, err := connectorFields(cmd)
+		if err != nil {
 			return err
 		}
-		state := ""
-		return poll(cmd.Context(), *wait, func() (bool, error) {
-			all, err := connectors(cmd.Context(), client)
-			for _, c := range all {
-				if c.Connector.Spec.Name == spec.Name {
-					state = c.State()
-					return c.Ready(), nil
-				}
-			}
-			return false, err
-		}, func() error {
-			return fmt.Errorf(
-				"connector %s is not connected after %v and is still retrying: %s", spec.Name, *wait, state)
-		})
+		fields["name"] = args[0]
+		fields["queue"] = *queue
+		if err := send(cmd.Context(), client, http.MethodPost, "/api/v1/connectors", fields); err != nil {
+			return err
+		}
+		return waitConnected(cmd.Context(), client, args[0], *wait)
 	})
 	return cmd
 }
 
-// readFile reads the file named by a flag and strips trailing newlines.
-func readFile(cmd *cobra.Command, flag string, to *string) error {
-	name, err := cmd.Flags().GetString(flag)
-	if err != nil || name == "" {
-		return err
+func newConnectorSet() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "set NAME",
+		Short: "Change the given settings of a connector in a cluster",
+		Long: "Changes a connector, and waits until it has connected with the new settings. It keeps its queue, its " +
+			"position and all other settings. An empty file name removes that password or certificate.",
+		Example: "  weida connector set sensors --password-file new-password",
+		Args:    cobra.ExactArgs(1),
+	}
+	wait := connectorFlags(cmd)
+	withClient(cmd, func(client *brokerapi.Client, args []string) error {
+		fields, err := connectorFields(cmd)
+		if err != nil {
+			return err
+		}
+		path := "/api/v1/connectors?" + url.Values{"name": args}.Encode()
+		if err := send(cmd.Context(), client, http.MethodPatch, path, fields); err != nil {
+			return err
+		}
+		return waitConnected(cmd.Context(), client, args[0], *wait)
+	})
+	return cmd
+}
+
+// connectorFlags registers the flags that create and set share, and returns the value of --wait.
+func connectorFlags(cmd *cobra.Command) *time.Duration {
+	f := cmd.Flags()
+	f.String("from", "", "address to receive messages from")
+	f.String("to", "", "address to send the queue's messages to")
+	f.Bool("listen", false, "zmq, nng: listen at the address, on the queue's owner")
+	f.Bool("lossy", false, "accept message loss with a protocol that has no acknowledgements")
+	f.String("convert", "", "parts of a message to forward: labels, body or topic-frame (default labels)")
+	f.String("max-message-bytes", "", "maximum body size, like 4MiB (default no limit, or 1MiB from zmq and nng)")
+	f.Int("max-in-flight", 0, "maximum messages forwarded concurrently (default 256, or 16 per peer for zmq and nng)")
+	f.Int("max-connections", 0, "with --listen: maximum connections (default 64)")
+	f.String("sasl", "", "SASL mechanism for Kafka: plain, scram-sha-256 or scram-sha-512 (default plain)")
+	f.String("password-file", "", "file with the password of the user in the address")
+	f.String("ca-file", "", "certificate authorities to trust instead of the system's, PEM")
+	f.String("cert-file", "", "client certificate for mutual TLS (mTLS), PEM")
+	f.String("key-file", "", "key of the client certificate, PEM")
+	return f.Duration("wait", 30*time.Second, "how long to wait until it is connected; 0: do not wait")
+}
+
+// connectorFields returns the fields of a cluster.ConnectorSpec that are set on the command line, by JSON key.
+func connectorFields(cmd *cobra.Command) (map[string]any, error) {
+	fields, login := map[string]any{}, map[string]any{}
+	var failures []error
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		key, text := strings.ReplaceAll(f.Name, "-", "_"), f.Value.String()
+		var err error
+		switch f.Name {
+		case "from", "to", "convert":
+			fields[key] = text
+		case "listen", "lossy":
+			fields[key], err = cmd.Flags().GetBool(f.Name)
+		case "max-in-flight", "max-connections":
+			fields[key], err = cmd.Flags().GetInt(f.Name)
+		case "max-message-bytes":
+			if fields[key], err = units.ParseSize(cmp.Or(text, "0")); err != nil {
+				err = command.Usage(fmt.Errorf("--%s: %w", f.Name, err))
+			}
+		case "sasl":
+			login[key] = text
+		case "password-file", "ca-file", "cert-file", "key-file":
+			login[strings.TrimSuffix(f.Name, "-file")], err = readSecret(f.Name, text)
+		}
+		failures = append(failures, err)
+	})
+	if len(login) > 0 {
+		fields["login"] = login
+	}
+	return fields, cmp.Or(failures...)
+}
+
+// readSecret reads the file named by a flag, if any, and strips trailing newlines.
+func readSecret(flag, name string) (string, error) {
+	if name == "" {
+		return "", nil
 	}
 	content, err := secretfile.Read(name)
 	if err != nil {
-		return fmt.Errorf("--%s: %w", flag, err)
+		return "", fmt.Errorf("--%s: %w", flag, err)
 	}
-	if *to = strings.TrimRight(string(content), "\r\n"); *to == "" {
-		return fmt.Errorf("--%s: %s is empty", flag, name)
+	secret := strings.TrimRight(string(content), "\r\n")
+	if secret == "" {
+		return "", fmt.Errorf("--%s: %s is empty", flag, name)
 	}
-	return nil
+	return secret, nil
+}
+
+// waitConnected waits until a connector is connected with its current spec, unless limit is 0.
+func waitConnected(ctx context.Context, client *brokerapi.Client, name string, limit time.Duration) error {
+	if limit == 0 {
+		return nil
+	}
+	state := ""
+	return poll(ctx, limit, func() (bool, error) {
+		all, err := connectors(ctx, client)
+		for _, c := range all {
+			if c.Connector.Spec.Name == name {
+				state = c.State()
+				return c.Ready(), nil
+			}
+		}
+		return false, err
+	}, func() error {
+		return fmt.Errorf("connector %s is not connected after %v and is still retrying: %s", name, limit, state)
+	})
 }
 
 func connectors(ctx context.Context, client *brokerapi.Client) (all []brokerapi.Connector, err error) {

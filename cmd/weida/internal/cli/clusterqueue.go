@@ -109,7 +109,8 @@ func newQueueCreate() *cobra.Command {
 		Short: "Create a queue in a cluster",
 		Long: "Creates a queue, waits until it is ready, and prints its addresses. With the default of three " +
 			"replicas, the queue survives the failure of one node, however large the cluster is. To survive two, " +
-			"use five nodes and --replicas 5. The command fails if the queue does not fit into cluster.max_store.",
+			"use five nodes and --replicas 5. The command fails if the queue does not fit into cluster.max_store, " +
+			"or exists with other settings. Repeating the same command succeeds and changes nothing.",
 		Example: "  weida queue create /orders\n  weida queue create /orders --max-attempts 5 --dead-letter /dead",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -1,0 +1,141 @@
+//go:build cluster
+
+package cluster
+
+import (
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
+	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/weida/cluster"
+)
+
+func (s *site) get(route string, into any) {
+	s.t.Helper()
+	weidatest.Succeed(s.t, brokerapi.NewClient(s.nodes[0].Admin()).Do(s.t.Context(), http.MethodGet, route, nil, into))
+}
+
+// wantLines runs a command, and checks its exit status and parts of what it says.
+func (s *site) wantLines(code int, args []string, parts ...string) {
+	s.t.Helper()
+	r := s.try(args...)
+	for _, part := range parts {
+		r.Want(s.t, code, "", part)
+	}
+}
+
+func TestClusterAcceptsARepeatedCreate(t *testing.T) {
+	t.Parallel()
+	s := idleSite(t)
+	create := []string{"queue", "create", "/q", weidatest.Patiently}
+	a, b := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
+	first := s.try(append(create, "--consume", a+","+b, "--max-retry-delay", "2m")...)
+	s.try(append(create, "--consume", b+","+a, "--max-retry-delay", "120s", "--replicas", "3",
+		"--retry-delay", "1s", "--max-bytes", "64MiB")...).Want(t, 0, first.Out, "")
+	s.try(append(create, "--consume", a)...).Want(t, 1, "", "exists with other settings (consume, max_retry_delay)")
+	var all []cluster.Resource
+	s.get("/api/v1/resources", &all)
+	if first.Code != 0 || len(all) != 1 || all[0].Queue.Generation != 1 || len(all[0].Queue.Spec.Consume) != 2 {
+		t.Errorf("got %+v after %+v, want the queue as it was first created", all, first)
+	}
+}
+
+func TestClusterRestoresWhatIsMissing(t *testing.T) {
+	t.Parallel()
+	s := idleSite(t)
+	put := func(queue, lines string) {
+		weidatest.Run(t, strings.NewReader(lines), "send", "--confirm", s.nodes[0].URL(queue)).Want(t, 0, "", "")
+	}
+	password := filepath.Join(t.TempDir(), "password")
+	weidatest.Succeed(t, os.WriteFile(password, []byte("a secret\n"), 0o600))
+	s.must("queue", "create", "/z-dead", weidatest.Patiently)
+	s.must("queue", "create", "/orders", weidatest.Patiently, "--max-attempts", "3", "--dead-letter", "/z-dead")
+	s.must("connector", "create", "feed", "--queue", "/orders", "--wait", "0", "--password-file", password,
+		"--from", "mqtt://user@"+testaddr.Reserve(t)+"/orders")
+	put("/orders", "a\nb\n")
+	var connectors []cluster.ConnectorSpec
+	s.get("/api/v1/backup/connectors", &connectors)
+	dir := filepath.Join(t.TempDir(), "saved [1]")
+	s.wantLines(0, []string{"cluster", "backup", dir}, "connector feed: written")
+	put("/z-dead", "later\n")
+
+	deleteOrders := func() {
+		s.must("connector", "delete", "feed")
+		s.must("queue", "delete", "/orders", "--force")
+	}
+	wantOrders := func() {
+		t.Helper()
+		s.try("queue", "peek", "/orders", "--raw").Want(t, 0, "ab", "")
+		var restored []cluster.ConnectorSpec
+		s.get("/api/v1/backup/connectors", &restored)
+		if len(restored) != 1 || restored[0] != connectors[0] || restored[0].Login.Password != "a secret" {
+			t.Errorf("got the connectors %+v, want %+v", restored, connectors)
+		}
+	}
+	restore := []string{"cluster", "restore", dir}
+	deleteOrders()
+	s.wantLines(0, restore, "skipped, because queue /z-dead already exists", "restored queue /orders", "feed: restored")
+	wantOrders()
+	s.try("queue", "peek", "/z-dead", "--raw").Want(t, 0, "later", "")
+	s.wantLines(0, restore, "queue /orders already exists", "feed: skipped, because it already exists")
+
+	deleteOrders()
+	s.wantLines(0, []string{"cluster", "restore", filepath.Join(dir, "%2Forders.queue.gz"), "--no-connectors"},
+		"restored queue /orders", "feed: skipped, because of --no-connectors")
+	s.wantLines(0, restore, "feed: restored")
+	wantOrders()
+
+	// The dead-letter queue comes first although its name is last, and a damaged file stops neither.
+	deleteOrders()
+	s.must("queue", "delete", "/z-dead", "--force")
+	weidatest.Succeed(t, os.WriteFile(filepath.Join(dir, "%2Fbad.queue.gz"), []byte("damaged"), 0o600))
+	s.wantLines(1, restore, "%2Fbad.queue.gz: not a backup file", "restored queue /z-dead")
+	wantOrders()
+
+	// The first version of the file's format stays readable, and a later one is refused.
+	saved := filepath.Join(dir, "%2Forders.connectors.json")
+	restore = []string{"cluster", "restore", filepath.Join(dir, "%2Forders.queue.gz")}
+	weidatest.Succeed(t, os.WriteFile(saved, []byte(`{"version":2,"connectors":{}}`), 0o600))
+	s.wantLines(1, restore, "format version 2")
+	s.must("connector", "delete", "feed")
+	weidatest.Succeed(t, os.WriteFile(saved, []byte(`{"version":1,"connectors":[{"name":"feed","queue":"/orders",`+
+		`"from":"`+connectors[0].From+`","login":{"password":"a secret"}}]}`), 0o600))
+	s.wantLines(0, restore, "feed: restored")
+	wantOrders()
+}
+
+// The commands of docs/cluster-api.md work, and creating twice succeeds.
+func TestClusterAPIPage(t *testing.T) {
+	if _, err := exec.LookPath("curl"); err != nil && os.Getenv("CI") != "true" {
+		t.Skip("curl is missing")
+	}
+	t.Parallel()
+	s := idleSite(t)
+	dir := t.TempDir()
+	weidatest.Succeed(t, os.Symlink(weidatest.Binary(t), filepath.Join(dir, "weida")))
+	weidatest.Succeed(t, os.Mkdir(filepath.Join(dir, "n1"), 0o700))
+	weidatest.Succeed(t, os.Symlink(s.nodes[0].Admin(), filepath.Join(dir, "n1", "admin.sock")))
+	for _, heading := range []string{"With the command", "With the command", "With the API"} {
+		_, script, _ := strings.Cut(weidatest.Section(t, "../../../../docs/cluster-api.md", heading), "```shell\n")
+		script, _, _ = strings.Cut(script, "```")
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%s: %v\n%s", heading, err, out)
+		}
+	}
+	launchtest.Until(t, "the change to take effect", func() bool {
+		var all []cluster.Resource
+		s.get("/api/v1/resources", &all)
+		jobs := all[1]
+		return jobs.Ready() && jobs.Status.ObservedGeneration == 2 && jobs.Queue.Spec.RetryDelay == "5s"
+	})
+}
