@@ -12,12 +12,9 @@ import (
 // the id.
 func (l *Listener) SetGroup(id string) { l.ns.Group.Store(linkgroup.CodeOf(id)) }
 
-// announceGroup makes new links announce the consumer that ctx names, if any. A cluster closes the link of such a
-// consumer to make it fail over, so one that would not reconnect stays anonymous.
+// announceGroup makes new links announce the consumer that ctx names, if any.
 func (s *Subscriber) announceGroup(ctx context.Context) {
-	consumer := linkgroup.From(ctx)
-	policy := &s.set.Host.Options.Reconnect
-	if consumer != nil && !policy.Never && !policy.StopOnPeerClosed {
+	if consumer := linkgroup.From(ctx); consumer != nil {
 		s.set.Namespace.Group.Store(consumer.Code())
 	}
 }

@@ -572,3 +572,21 @@ func TestUnmatchedFiltersDoNotStarveOthers(t *testing.T) {
 		t.Errorf("the queue ran %d more steps after the filters were removed", steps)
 	}
 }
+
+// A subscription ends while the attempt of its message is being stored.
+func TestStrictOrderSurvivesAChangeOfSubscription(t *testing.T) {
+	r := newRig(t, broker.Config{MaxUnsettled: 1}, broker.State{})
+	r.admit("first", "second")
+	r.run()
+	for id := range broker.ConsumerID(2) {
+		r.q.Close(id)
+		key := broker.Key{Consumer: id + 1}
+		if err := r.q.Subscribe(key); err != nil {
+			t.Fatal(err)
+		}
+		r.q.Grant(key, 10)
+	}
+	if got := r.run().Deliver; len(got) != 1 || got[0].Message.Topic != "first" {
+		t.Errorf("got %+v, want the first message", got)
+	}
+}

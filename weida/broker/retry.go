@@ -87,7 +87,7 @@ func (q *Queue) endDelays() {
 // Retries and other messages take turns, so that neither kind can use up a consumer's time.
 func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
 	s.starved = false
-	if !q.eligible(s) || s.awaitsReport() {
+	if !q.eligible(s) || s.awaitsReport() || q.awaitsPredecessor() {
 		return nil, 0
 	}
 	returned := q.count[delayed] + q.count[due]
@@ -108,6 +108,12 @@ func (q *Queue) nextFor(s *subscription) (found *entry, scanned int) {
 		return nil, 0
 	}
 	return retry, 1
+}
+
+// awaitsPredecessor reports whether the only subscription of a strictly ordered queue, which has nothing unsettled,
+// must wait for a message that was assigned to an ended one. That message returns once its attempt is stored.
+func (q *Queue) awaitsPredecessor() bool {
+	return q.config.MaxUnsettled == 1 && len(q.subs) == 1 && q.count[assigned] > 0
 }
 
 // firstDue returns the message for s that has been due the longest, or nil.

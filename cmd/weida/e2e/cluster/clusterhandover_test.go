@@ -1,4 +1,4 @@
-//go:build cluster
+//go:build cluster && (linux || darwin)
 
 package cluster
 
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -137,4 +138,31 @@ func TestClusterNodeWithoutAnOwnerSendsItsConsumersAway(t *testing.T) {
 	owner.P.Kill()
 	others[1].P.Kill()
 	consumer.AwaitText(consumer.Log, weidatest.Contains("cannot reach an owner"))
+}
+
+// The owner sends the first message to a node that hangs. It must not wait there while later ones are delivered.
+func TestClusterKeepsStrictOrderWhenAConsumerFailsOver(t *testing.T) {
+	t.Parallel()
+	s := idleSite(t)
+	s.must("queue", "create", "/q", weidatest.Patiently, "--consume", "*", "--max-unsettled", "1")
+	owner := weidatest.Owner(t, s.nodes, "/q")
+	other := s.nodes[(slices.Index(s.nodes, owner)+1)%len(s.nodes)]
+	producer, err := queues.DialProducer(t.Context(), queues.ProducerOptions{}, owner.URL("/q"))
+	weidatest.Succeed(t, err)
+	defer producer.Close()
+	send := func(body string) {
+		_, err := producer.Send(t.Context(), queues.Message{Body: []byte(body)})
+		weidatest.Succeed(t, err)
+	}
+	consumer := weidatest.Start(t, nil, nil, "sub", "--queue", other.URL("/q"), owner.URL("/q"))
+	send("first")
+	launchtest.Until(t, "a settled message", func() bool { return weidatest.ListQueues(t, owner)[0].Settled == 1 })
+	other.P.Signal(syscall.SIGSTOP)
+	defer other.P.Signal(syscall.SIGCONT)
+	send("second")
+	send("third")
+	got := consumer.AwaitText(consumer.Out, weidatest.Contains("third"))
+	if !strings.Contains(got, "second\nthird") {
+		t.Errorf("the consumer got %q", got)
+	}
 }
