@@ -224,8 +224,12 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	}
 	queue := st.DeadLetters
 	parked := queue.Parked + queue.Requeued
-	fmt.Fprintf(w, "DLQ contents\t%d dead, %d parked; %s of %s\n", queue.Records-parked, parked, humanSize(queue.Bytes),
+	fmt.Fprintf(w, "dead letters\t%d dead, %d parked; %s of %s", queue.Records-parked, parked, humanSize(queue.Bytes),
 		humanSize(queue.MaxBytes))
+	if parked > 0 { // scripts look for the start of the line
+		fmt.Fprint(w, "; a parked record is not a dead letter, and is retried")
+	}
+	fmt.Fprintln(w)
 	fmt.Fprintf(w, "quarantine\t%s, %s; %s\n", units.Count(st.Quarantine.Reports, "report"),
 		humanSize(st.Quarantine.Kept), units.Count(st.Quarantine.Torn, "torn write"))
 	fmt.Fprintf(w, "socket\t%s, %s\n", st.Socket, units.Count(st.Producers.Connections, "connection"))
