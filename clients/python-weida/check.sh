@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # needs: python3
-# Tests the Python package for weida: the vectors, the weida command and broker, and the independent
+# Tests the Python package for weida: the vectors, the Go library, the weida command and broker, and the independent
 # implementation of weida/interop. Build bin/weir and bin/weida first.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -29,6 +29,7 @@ fi
 echo "weida vectors, Python:"
 "${conformance[@]}" run -weida -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
 .venv/bin/python -m pytest "$@"
+go test -vet=off -count=1 -run '^TestPython$' ../../weida/interop -args -python "$PWD/.venv/bin/python"
 for style in blocking asyncio; do
 	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run '^TestConsumerBehaviour$' ../../cmd/weida/e2e/broker \
 		-args "$PWD/.venv/bin/python" "$PWD/tests/consumer.py" $style

@@ -171,3 +171,20 @@ def no_internal_errors(caplog):
     yield
     logged = [r for r in caplog.get_records("call") if r.levelname == "ERROR" and "handler of" not in r.getMessage()]
     assert not logged
+
+
+def listen(transport, directory, name="s"):
+    if transport == "unix":
+        return weida.Listener(f"weida+unix://{directory}/{name}")
+    return weida.Listener("127.0.0.1:0", weida.Identity.generate())
+
+
+@pytest.fixture(params=["quic", "unix"])
+def transport(request):
+    return request.param
+
+
+@pytest.fixture
+def listener(transport, processes):
+    with listen(transport, processes.directory) as opened:
+        yield opened

@@ -19,7 +19,7 @@ from weida import _inbound, _quic, _session, _wire
 def test_the_readme_prints_what_it_says(processes):
     text = (pathlib.Path(__file__).parent.parent / "README.md").read_text()
     examples = re.findall(r"```python\n(.*?)```\n\n```text\n(.*?)```", text, re.DOTALL)
-    assert len(examples) == text.count("```python") == 2
+    assert len(examples) == text.count("```python") == 4
     url = Broker(processes).url
     running = [processes.start(sys.executable, "-c", source, url, stderr=subprocess.STDOUT) for source, _ in examples]
     assert [p.communicate(timeout=PATIENCE)[0].decode() for p in running] == [output for _, output in examples]
@@ -193,7 +193,7 @@ def test_an_unread_puller_holds_a_bounded_amount_and_loses_nothing(server, monke
         assert [puller.recv(PATIENCE).body for _ in range(sent)] == [bytes([n % 256]) * size for n in range(sent)]
 
 def test_a_slow_subscriber_loses_only_its_own_copies(server, monkeypatch):
-    monkeypatch.setattr("weida._listener._BACKLOG_BYTES", 10_000)
+    monkeypatch.setattr("weida._backlog._BACKLOG_BYTES", 10_000)
     publisher = server.publisher("/p")
     with weida.Subscriber(server.url("/p")), weida.Subscriber(server.url("/p")) as fast:
         publisher.wait_for_subscribers(2, PATIENCE)

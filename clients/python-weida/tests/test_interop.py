@@ -6,20 +6,9 @@ import subprocess
 
 import pytest
 from conftest import PATIENCE, program, until
+from payloads import digest, payload
 
 import weida
-
-
-def payload(n):
-    if n <= 256:
-        return bytes(range(n))
-    rows = [bytes(i ^ mask for i in range(256)) for mask in range(256)]
-    return b"".join(rows[(row ^ row >> 8) & 255] for row in range(n // 256 + 1))[:n]
-
-
-def digest(data):
-    fnv = functools.reduce(lambda h, byte: (h ^ byte) * 0x100000001B3 & (1 << 64) - 1, data, 0xCBF29CE484222325)
-    return b"%d %016x" % (len(data), fnv)
 
 
 def test_python_calls_rust(processes):
@@ -77,7 +66,7 @@ def test_python_calls_rust(processes):
 
 
 def test_rust_calls_python(processes):
-    # The other checks need streaming or patterns that the package lacks.
+    # weida/interop/python_test.go runs the checks of streaming and of the other patterns, from Go.
     checks = "request many_requests late_reply refused_requests abandoned_reply push refused_push publish identities"
     client = weida.Identity.open(processes.directory / "client")
 

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import os
 import re
+import sys
+import urllib.parse
 from dataclasses import dataclass
 
 from ._identity import check_fingerprint
 from ._message import check_path
 
 _HOST_PORT = re.compile(r"(?:\[([0-9A-Za-z:.%]+)\]|([\w.-]{0,253})):([0-9]{1,5})", re.ASCII)
+UNIX = "weida+unix://"
+_MAX_SOCKET_BYTES = 103 if sys.platform == "darwin" else 107
 
 
 @dataclass(frozen=True)
@@ -17,9 +22,24 @@ class Address:
     host: str
     port: int
     path: str
+    socket: str | None = None  # the file of a Unix socket, instead of pin, host and port
 
     def __str__(self) -> str:
+        if self.socket:
+            return f"{self.socket} {self.path}"
         return join(self.host, self.port) + self.path
+
+
+def join_socket(file: str) -> str:
+    return UNIX + urllib.parse.quote(os.fsencode(file), safe="")
+
+
+def parse_socket(text: str) -> str:
+    """Decodes the percent-encoded path of a Unix socket."""
+    encoded = urllib.parse.unquote_to_bytes(text)
+    if not 0 < len(encoded) <= _MAX_SOCKET_BYTES or b"\0" in encoded or encoded.startswith(b"@"):
+        raise ValueError(f"the socket must be a file with a path of 1 to {_MAX_SOCKET_BYTES} bytes, with / written %2F")
+    return os.fsdecode(encoded)
 
 
 def join(host: str, port: int) -> str:
@@ -40,8 +60,10 @@ def parse(text: str) -> Address:
     authority, slash, path = rest.partition("/")
     pin, pinned, host_port = authority.rpartition("@")
     try:
+        if text.startswith(UNIX):
+            return Address(None, "", 0, check_path(slash + path), parse_socket(authority))
         if scheme != "weida":
-            raise ValueError("this package speaks only QUIC, at weida://[FINGERPRINT@]HOST:PORT/PATH")
+            raise ValueError("it must be weida://[FINGERPRINT@]HOST:PORT/PATH or weida+unix://SOCKET/PATH")
         host, port = split(host_port)
         if not host or not port:
             raise ValueError("it needs a host, and a port other than 0")

@@ -6,69 +6,31 @@ computes or sleeps.
 
 from __future__ import annotations
 
+import abc
 import asyncio
 import concurrent.futures
 import contextlib
-import functools
 import os
-import threading
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Generic, Self, TypeVar
 
+from ._background import Background, background
+from ._blocking_streams import Exchange, Reader, Writer
 from ._endpoints import AsyncPusher, AsyncRequester, AsyncSubscriber, _Dialler
 from ._errors import ClosedError, WeidaError
 from ._identity import Identity, Trust
-from ._listener import (
-    DEFAULT_CLOSE_TIMEOUT,
-    DEFAULT_CONCURRENCY,
-    DEFAULT_MAX_CONNECTIONS,
-    AsyncListener,
-    AsyncPublisher,
-    AsyncPuller,
-)
 from ._message import DEFAULT_MAX_MESSAGE_BYTES, DEFAULT_TIMEOUT, Level, Message
+from ._oneway import Receiver, Sender
+from ._pair import AsyncPair
 from ._queues import DEFAULT_CREDIT, AsyncConsumer, AsyncProducer, Delivery
+from ._survey import Answer, AsyncSurveyor
 from ._waiting import Signal
 
 T = TypeVar("T")
 D = TypeVar("D", bound=_Dialler)
 _MAX_SUBMITTED = 256
 _MAX_SUBMITTED_BYTES = 16 << 20
-
-
-class _Background:
-    """An event loop on its own thread."""
-
-    def __init__(self, pid: int) -> None:
-        self._pid = pid
-        self._loop = asyncio.new_event_loop()
-        threading.Thread(target=self._loop.run_forever, name="weida", daemon=True).start()
-
-    def start(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
-        if os.getpid() != self._pid:
-            work.close()
-            raise ClosedError("the endpoint belongs to the parent process: create another after fork")
-        if threading.current_thread().name == "weida":
-            work.close()
-            raise RuntimeError("a future's callback must not call an endpoint, because it runs on their thread")
-        return asyncio.run_coroutine_threadsafe(work, self._loop)
-
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
-        future = self.start(work)
-        try:
-            return future.result()
-        finally:
-            future.cancel()  # after Ctrl-C
-
-    def call(self, function: Callable[[], T]) -> T:
-        async def work() -> T:
-            return function()
-
-        return self.run(work())
-
-
-_background = functools.cache(_Background)  # by process, because a fork has no threads
 
 
 class _Blocking(Generic[D]):
@@ -96,7 +58,7 @@ class _Blocking(Generic[D]):
         )
 
     def _open(self, inner: D) -> None:
-        self._inner, self._thread = inner, _background(os.getpid())
+        self._inner, self._thread = inner, background(os.getpid())
         self._thread.run(inner.__aenter__())
 
     def close(self) -> None:
@@ -119,6 +81,44 @@ def _next(recv: Callable[[], T]) -> T:
         raise StopIteration from None
 
 
+class BlockingSender(abc.ABC):
+    _thread: Background
+
+    @abc.abstractmethod
+    def _sender(self) -> Sender: ...
+
+    def send(
+        self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+    ) -> None:
+        self._thread.run(self._sender().send(body, topic=topic, content_type=content_type, timeout=timeout))
+
+    def open(self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT) -> Writer:
+        writer = self._thread.run(self._sender().open(topic=topic, content_type=content_type, timeout=timeout))
+        return Writer()._wrap(self._thread, writer)
+
+    def flush(self, timeout: float | None = DEFAULT_TIMEOUT) -> None:
+        self._thread.run(self._sender().flush(timeout))
+
+
+class BlockingReceiver(abc.ABC):
+    _thread: Background
+
+    @abc.abstractmethod
+    def _receiver(self) -> Receiver: ...
+
+    def recv(self, timeout: float | None = None) -> Message:
+        return self._thread.run(self._receiver().recv(timeout))
+
+    def recv_stream(self, timeout: float | None = None) -> Reader:
+        return Reader()._wrap(self._thread, self._thread.run(self._receiver().recv_stream(timeout)))
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> Message:
+        return _next(self.recv)
+
+
 class Requester(_Blocking[AsyncRequester]):
     """A blocking AsyncRequester."""
 
@@ -129,22 +129,61 @@ class Requester(_Blocking[AsyncRequester]):
     ) -> Message:
         return self._thread.run(self._inner.request(body, topic=topic, content_type=content_type, timeout=timeout))
 
+    def open(self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT) -> Exchange:
+        exchange = self._thread.run(self._inner.open(topic=topic, content_type=content_type, timeout=timeout))
+        return Exchange()._wrap(self._thread, exchange)
 
-class Pusher(_Blocking[AsyncPusher]):
+
+class Surveyor(_Blocking[AsyncSurveyor]):
+    """A blocking AsyncSurveyor."""
+
+    _kind = AsyncSurveyor
+
+    def survey(self, body: bytes, *, timeout: float, topic: str = "", content_type: str = "") -> list[Answer]:
+        return self._thread.run(self._inner.survey(body, timeout=timeout, topic=topic, content_type=content_type))
+
+
+class Pusher(_Blocking[AsyncPusher], BlockingSender):
     """A blocking AsyncPusher."""
 
     _kind = AsyncPusher
 
-    def send(
-        self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+    def _sender(self) -> Sender:
+        return self._inner
+
+
+class Pair(_Blocking[AsyncPair], BlockingSender, BlockingReceiver):
+    """A blocking AsyncPair."""
+
+    def __init__(
+        self,
+        address: str,
+        *,
+        streaming: bool = False,
+        identity: Identity | None = None,
+        trust: Trust | None = None,
+        connect_timeout: float | None = DEFAULT_TIMEOUT,
+        max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES,
     ) -> None:
-        self._thread.run(self._inner.send(body, topic=topic, content_type=content_type, timeout=timeout))
+        self._open(
+            AsyncPair(
+                address,
+                streaming=streaming,
+                identity=identity,
+                trust=trust,
+                connect_timeout=connect_timeout,
+                max_message_bytes=max_message_bytes,
+            )
+        )
 
-    def flush(self, timeout: float | None = DEFAULT_TIMEOUT) -> None:
-        self._thread.run(self._inner.flush(timeout))
+    def _sender(self) -> Sender:
+        return self._inner
+
+    def _receiver(self) -> Receiver:
+        return self._inner
 
 
-class Subscriber(_Blocking[AsyncSubscriber]):
+class Subscriber(_Blocking[AsyncSubscriber], BlockingReceiver):
     """A blocking AsyncSubscriber."""
 
     def __init__(
@@ -152,6 +191,7 @@ class Subscriber(_Blocking[AsyncSubscriber]):
         address: str | Iterable[str],
         *,
         filters: str | Iterable[str] = "",
+        streaming: bool = False,
         identity: Identity | None = None,
         trust: Trust | None = None,
         connect_timeout: float | None = DEFAULT_TIMEOUT,
@@ -161,6 +201,7 @@ class Subscriber(_Blocking[AsyncSubscriber]):
             AsyncSubscriber(
                 address,
                 filters=filters,
+                streaming=streaming,
                 identity=identity,
                 trust=trust,
                 connect_timeout=connect_timeout,
@@ -174,14 +215,8 @@ class Subscriber(_Blocking[AsyncSubscriber]):
     def unsubscribe(self, filter: str) -> None:
         self._thread.call(lambda: self._inner.unsubscribe(filter))
 
-    def recv(self, timeout: float | None = None) -> Message:
-        return self._thread.run(self._inner.recv(timeout))
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Message:
-        return _next(self.recv)
+    def _receiver(self) -> Receiver:
+        return self._inner
 
 
 class Producer(_Blocking[AsyncProducer]):
@@ -285,106 +320,3 @@ class Consumer(_Blocking[AsyncConsumer]):
 
     def __next__(self) -> Delivery:
         return _next(self.recv)
-
-
-class Listener:
-    """A blocking AsyncListener."""
-
-    def __init__(
-        self,
-        address: str,
-        identity: Identity,
-        *,
-        trust: Trust | None = None,
-        max_connections: int = DEFAULT_MAX_CONNECTIONS,
-    ) -> None:
-        self._thread = _background(os.getpid())
-        self._pools: list[concurrent.futures.Executor] = []
-        self._inner = self._thread.call(
-            lambda: AsyncListener(address, identity, trust=trust, max_connections=max_connections)
-        )
-
-    def url(self, path: str) -> str:
-        return self._inner.url(path)
-
-    def replier(
-        self,
-        path: str,
-        handler: Callable[[Message], bytes | Message],
-        *,
-        concurrency: int = DEFAULT_CONCURRENCY,
-        max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES,
-    ) -> None:
-        """Calls handler on up to concurrency threads. A handler that has started is not cancelled."""
-        pool = concurrent.futures.ThreadPoolExecutor(concurrency, "weida-handler")
-
-        def call(request: Message) -> bytes | Message:
-            try:
-                return handler(request)
-            except StopIteration as e:  # no future can hold it
-                raise RuntimeError("the handler raised StopIteration") from e
-
-        async def handle(request: Message) -> bytes | Message:
-            return await asyncio.get_running_loop().run_in_executor(pool, call, request)
-
-        self._thread.call(
-            lambda: self._inner.replier(path, handle, concurrency=concurrency, max_message_bytes=max_message_bytes)
-        )
-        self._pools.append(pool)
-
-    def puller(self, path: str, *, max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES) -> Puller:
-        puller = Puller()
-        puller._thread = self._thread
-        puller._inner = self._thread.call(lambda: self._inner.puller(path, max_message_bytes=max_message_bytes))
-        return puller
-
-    def publisher(self, path: str) -> Publisher:
-        publisher = Publisher()
-        publisher._thread, publisher._inner = self._thread, self._thread.call(lambda: self._inner.publisher(path))
-        return publisher
-
-    def close(self, timeout: float | None = DEFAULT_CLOSE_TIMEOUT) -> None:
-        self._thread.run(self._inner.close(timeout))
-        for pool in self._pools:
-            pool.shutdown(wait=False)
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        self.close()
-
-
-class Puller:
-    """A blocking AsyncPuller."""
-
-    _thread: _Background
-    _inner: AsyncPuller
-
-    def recv(self, timeout: float | None = None) -> Message:
-        return self._thread.run(self._inner.recv(timeout))
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> Message:
-        return _next(self.recv)
-
-
-class Publisher:
-    """A blocking AsyncPublisher."""
-
-    _thread: _Background
-    _inner: AsyncPublisher
-
-    @property
-    def dropped(self) -> int:
-        return self._inner.dropped
-
-    def publish(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
-        return self._thread.call(lambda: self._inner.publish(body, topic=topic, content_type=content_type))
-
-    def wait_for_subscribers(self, count: int = 1, timeout: float | None = None) -> None:
-        self._thread.run(self._inner.wait_for_subscribers(count, timeout))

@@ -9,49 +9,23 @@ from types import TracebackType
 from typing import Self
 
 from . import _wire
-from ._errors import ClosedError, RefusedError, UnknownOutcomeError, WeidaError
+from ._errors import ConnectError, RefusedError, UnknownOutcomeError, WeidaError
 from ._identity import Identity, Trust
-from ._inbound import Arrival
 from ._message import (
     DEFAULT_MAX_MESSAGE_BYTES,
     DEFAULT_TIMEOUT,
-    Level,
     Message,
     check_filter,
     check_positive,
+    to_header,
     to_message,
     to_stream,
 )
+from ._oneway import Receiver, Sender
 from ._peers import Peers
-from ._quic import log
-from ._session import MAX_FILTERS, PeerLeaving, Rejected, Route, Session
-from ._waiting import Inbox
-
-
-def inbox_route(inbox: Inbox[tuple[Session, Arrival]], max_bytes: int) -> Route:
-    """Returns a route that puts one-way messages into inbox."""
-
-    def deliver(session: Session, arrival: Arrival) -> None:
-        if arrival.body is None:
-            log.warning("refused a message for %s: it is larger than %d bytes", arrival.header.endpoint, max_bytes)
-            _report(session, arrival, None)
-            arrival.release()
-        else:
-            inbox.put((session, arrival))
-
-    return Route(False, max_bytes, deliver)
-
-
-async def take(inbox: Inbox[tuple[Session, Arrival]], seconds: float | None) -> Message:
-    session, arrival = await inbox.get(seconds)
-    _report(session, arrival, Level.ACCEPTED)
-    arrival.release()
-    return to_message(arrival.header, arrival.body or b"", session.peer)
-
-
-def _report(session: Session, arrival: Arrival, level: Level | None) -> None:
-    if not session.backed_up:  # reports are optional, and a peer that reads none must not pile them up
-        session.report(arrival.header, level, len(arrival.body or b""))
+from ._session import MAX_FILTERS, PeerLeaving, Rejected, Session
+from ._streams import AsyncExchange
+from ._waiting import Signal
 
 
 class _Dialler:
@@ -119,48 +93,30 @@ class AsyncRequester(_Dialler):
         except Rejected as e:
             raise RefusedError(str(e)) from None
 
-
-class AsyncPusher(_Dialler):
-    """Sends one-way messages to pullers, taking turns among the connected ones. Each is sent at most once."""
-
-    _in_flight = 0
-    _failed = 0  # since the last flush
-    _failure: WeidaError | None = None  # the first of them, or the first whose outcome is unknown
-
-    async def send(
-        self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
-    ) -> None:
-        """Starts to send a message, once a connection has room. That is no confirmation; see flush."""
+    async def open(
+        self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+    ) -> AsyncExchange:
+        """Begins a request that is written in parts, once a connection has room. Its reply may have any size."""
         try:
             async with asyncio.timeout(timeout):
-                session, path = await self._peers.pick(one_way=True)
+                session, path = await self._peers.pick(one_way=False)
         except TimeoutError:
             raise self._peers.unreachable(timeout) from None
-        session.send(to_stream(path, body, topic, content_type), self._receipt)
-        self._in_flight += 1
+        request, exchange = session.open_exchange(_wire.encode(to_header(path, topic, content_type)))
+        return AsyncExchange()._open(session, request, exchange)
 
-    def _receipt(self, error: WeidaError | None) -> None:
-        self._in_flight -= 1
-        if error:
-            if not self._failed:
-                log.warning("a pushed message may be lost: %s", error)
-            self._failed += 1
-            if not isinstance(self._failure, UnknownOutcomeError):
-                self._failure = error
 
-    async def flush(self, timeout: float | None = DEFAULT_TIMEOUT) -> None:
-        """Waits until the peers' machines have received every message since the last flush.
+class AsyncPusher(_Dialler, Sender):
+    """Sends one-way messages to pullers, taking turns among the connected ones. Each is sent at most once."""
 
-        It raises RefusedError or UnknownOutcomeError if some have not. Success does not show that an
-        application has read them.
-        """
-        if not await self._peers.changed.within(timeout, lambda: not self._in_flight):
-            raise UnknownOutcomeError(f"{self._in_flight} messages have no receipt after {timeout} s")
-        failed, failure = self._failed, self._failure
-        self._failed, self._failure = 0, None
-        if failure:
-            kind = RefusedError if isinstance(failure, RefusedError) else UnknownOutcomeError
-            raise kind(f"{failed} of the messages failed: {failure}")
+    async def _pick(self) -> tuple[Session, str]:
+        return await self._peers.pick(one_way=True)
+
+    def _unreachable(self, seconds: float | None) -> ConnectError:
+        return self._peers.unreachable(seconds)
+
+    def _progress(self) -> Signal:
+        return self._peers.changed
 
     async def close(self) -> None:
         """Flushes, and closes the connections even if that fails."""
@@ -170,7 +126,7 @@ class AsyncPusher(_Dialler):
             await super().close()
 
 
-class AsyncSubscriber(_Dialler):
+class AsyncSubscriber(_Dialler, Receiver):
     """Receives the messages of publishers whose topics match a filter. It misses those of an outage."""
 
     def __init__(
@@ -178,6 +134,7 @@ class AsyncSubscriber(_Dialler):
         address: str | Iterable[str],
         *,
         filters: str | Iterable[str] = "",
+        streaming: bool = False,
         identity: Identity | None = None,
         trust: Trust | None = None,
         connect_timeout: float | None = DEFAULT_TIMEOUT,
@@ -192,13 +149,13 @@ class AsyncSubscriber(_Dialler):
             max_message_bytes=max_message_bytes,
         )
         self._filters: set[str] = set()
-        self._inbox: Inbox[tuple[Session, Arrival]] = Inbox()
+        self._listen(max_message_bytes, streaming).by_topic = True
         self._peers.attach, self._peers.ended = self._attach, self._inbox.end
         for text in [filters] if isinstance(filters, str) else filters:
             self.subscribe(text)
 
     def _attach(self, session: Session, path: str) -> None:
-        session.routes = {path: inbox_route(self._inbox, self._max_bytes)}
+        session.routes = {path: self._route}
         for text in self._filters:
             session.send(_wire.encode(_wire.Subscribe(path, text)))
 
@@ -219,16 +176,5 @@ class AsyncSubscriber(_Dialler):
             for session, path in self._peers.paths.items():
                 session.send(_wire.encode(_wire.Unsubscribe(path, filter)))
 
-    async def recv(self, timeout: float | None = None) -> Message:
-        """Returns the next message, or raises TimeoutError."""
+    def _start(self) -> None:
         self._peers.start()
-        return await take(self._inbox, timeout)
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> Message:
-        try:
-            return await self.recv()
-        except ClosedError:
-            raise StopAsyncIteration from None

@@ -34,6 +34,10 @@ class UnknownOutcomeError(WeidaError):
     """The message was sent, and may or may not have had an effect."""
 
 
+class IncompleteError(UnknownOutcomeError):
+    """A message that was being read will not arrive whole: its sender gave up, or the connection ended."""
+
+
 class ReplyError(WeidaError):
     """An error of the application, which a handler raises and its requester gets.
 

@@ -13,6 +13,12 @@ _DELIVERY, _ACK, _DURABILITY, _REPLICAS, _ORDERING, _DEDUP, _WINDOW, _BACKPRESSU
 _HIGHEST = (2, 5, 1, 1 << 64, 4, 2, 1 << 64, 4, 1, 1)
 _DEFAULT = (0, 1, -1, -1, 0, 0, -1, 0, 0, 0)  # -1 stands for unstated
 _STORED, _REPLICATED, _REASSEMBLE, _BOUNDED, _COALESCE = 3, 4, 2, 1, 4
+IN_ORDER: Guarantees = {_ORDERING: _REASSEMBLE}
+
+
+def is_numbered(g: Guarantees) -> bool:
+    """Reports whether one-way transfers have sequence numbers."""
+    return _ORDERING in g
 
 
 def _levels(g: Guarantees) -> list[int]:

@@ -3,6 +3,7 @@
 A stream is held from its first byte until the application has taken its message. Only a large
 message needs more than the initial window. It gets more while the connection's budget lasts, and
 always if it is the oldest held stream of its kind, so that one message can always complete.
+A message for a streaming target is outside the budget: its window follows what the application reads.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from dataclasses import dataclass, field
 
 from . import _wire
 from ._cbor import Violation
-from ._quic import STREAM_WINDOW, Link
+from ._errors import IncompleteError
+from ._flow import Incoming
+from ._link import Link
+from ._quic import STREAM_WINDOW
 from ._wire import Batch, Code, Data, Frame
 
 _BUDGET = 16 << 20  # bytes of window beyond the initial ones
@@ -34,12 +38,16 @@ def next_window(size: int, window: int) -> int:
 
 @dataclass
 class Arrival:
-    """A whole message. body is None if it was refused for its size. Call release once, when it is taken."""
+    """A message. Call release once, when it is taken.
+
+    body is None if it was refused for its size, or if the target streams: then it has a payload instead.
+    """
 
     stream: int
     header: Data
     body: bytes | None
     release: Callable[[], None]
+    payload: Incoming | None = None
 
 
 @dataclass
@@ -48,12 +56,14 @@ class Target:
 
     max_bytes: int
     deliver: Callable[[Arrival], None]
+    streams: bool = False  # it takes each message as soon as it begins, whatever its size
 
 
 class _State(enum.Enum):
     HEADER = enum.auto()  # the header is incomplete
     WAITING = enum.auto()  # for the HELLO, or for the headers of earlier streams
     BODY = enum.auto()  # it has a target, and the payload is incomplete
+    STREAMING = enum.auto()  # the same, and the target has it already
     DONE = enum.auto()  # further bytes are discarded
 
 
@@ -69,6 +79,7 @@ class _Stream:
     batch: Batch | None = None
     frame: Frame | None = None
     target: Target | None = None
+    payload: Incoming | None = None
     messages: list[tuple[Data, bytes | None]] = field(default_factory=list)
 
 
@@ -103,6 +114,9 @@ class Inbound:
             if not is_one_way(s.id) and s.state is _State.WAITING:
                 self._begin(s)
 
+    def is_streaming(self, stream: int) -> bool:
+        return stream in self._open and self._open[stream].state is _State.STREAMING
+
     def received(self, stream: int, data: bytes, end: bool) -> None:
         s = self._stream(stream, end)
         s.size += len(data)
@@ -122,7 +136,9 @@ class Inbound:
     def close(self) -> None:
         """Delivers the whole transfers that wait behind incomplete ones, and discards the rest."""
         for s in list(self.held.values()):
-            if s.state is not _State.DONE:
+            if s.payload:
+                s.payload.fail(IncompleteError("the connection ended in the middle of the message"))
+            elif s.state is not _State.DONE:
                 self._finish(s)
 
     def _stream(self, stream: int, end: bool) -> _Stream:
@@ -141,6 +157,8 @@ class Inbound:
             self._parse(s)
         if s.state is _State.BODY:
             self._read(s)
+        elif s.state is _State.STREAMING:
+            self._pass_on(s)
         elif s.state is _State.WAITING and self._started and not is_one_way(s.id):
             self._begin(s)
         while self._started and (first := self.held.get(self._next)) and first.state is _State.WAITING:
@@ -182,11 +200,36 @@ class Inbound:
         if s.target is None:
             self._finish(s)
             return
+        if s.target.streams:
+            self._begin_streaming(s, batched)
+            return
         s.messages = [(header, body if len(body) <= s.target.max_bytes else None) for header, body in batched]
         s.state = _State.BODY
         if is_one_way(s.id):
             self._lines.setdefault(s.frame.endpoint, collections.deque()).append(s)
         self._read(s)
+
+    def _begin_streaming(self, s: _Stream, batched: list[tuple[Data, bytes]]) -> None:
+        assert s.target and isinstance(s.frame, Data)
+
+        def abandon() -> None:
+            s.state = _State.DONE
+            self._link.stop(s.id, Code.REJECTED)
+
+        for header, body in batched:
+            s.target.deliver(Arrival(s.id, header, None, lambda: None, Incoming.of(body)))
+        s.state = _State.STREAMING
+        s.payload = Incoming(functools.partial(self._link.widen, s.id), abandon)
+        self._pass_on(s)
+        s.target.deliver(Arrival(s.id, s.frame, None, functools.partial(self._release, s), s.payload))
+
+    def _pass_on(self, s: _Stream) -> None:
+        assert s.payload
+        if s.was_reset:
+            s.payload.fail(IncompleteError("the sender abandoned the message"))
+        else:
+            s.payload.feed(s.buffer, s.ended)
+        s.buffer.clear()
 
     def _read(self, s: _Stream) -> None:
         assert s.target and isinstance(s.frame, Data)

@@ -1,64 +1,43 @@
-"""The bound sides of request and reply, push and pull, and publish and subscribe."""
+"""A listener, and the endpoints at its paths."""
 
 from __future__ import annotations
 
 import asyncio
-import collections
 import socket
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Self
 
-from . import _address, _udp, _wire
-from ._endpoints import inbox_route, take
-from ._errors import ClosedError, ReplyError
+from . import _address, _udp, _unix_server
+from ._backlog import Backlog
+from ._bus import AsyncBus
+from ._errors import ClosedError
 from ._identity import Identity, Trust
-from ._inbound import Arrival
-from ._message import DEFAULT_MAX_MESSAGE_BYTES, Message, check_path, check_positive, to_message, to_stream
-from ._quic import Link, log
+from ._link import Link
+from ._message import DEFAULT_MAX_MESSAGE_BYTES, Message, check_path, check_positive
+from ._oneway import Receiver
+from ._pair import AsyncBoundPair
+from ._publisher import AsyncPublisher
+from ._quic import log
+from ._replier import AsyncRequest, streaming_route, whole_route
 from ._session import Route, Session
-from ._waiting import Inbox, Signal
-from ._wire import Code, ErrorCode
+from ._waiting import Signal
+from ._wire import Code
 
 DEFAULT_MAX_CONNECTIONS = 256
 DEFAULT_CONCURRENCY = 64
 DEFAULT_CLOSE_TIMEOUT = 10.0
-_BACKLOG_BYTES = 8 << 20  # for each subscriber
-_OVERHEAD = 256  # bytes that each message counts beyond its own
 _GRACE = 0.1  # seconds in which streams that are on their way get refused instead of lost
 _LINGER = 1.0
 
 
-@dataclass
-class _Backlog:
-    """The published messages that wait for room on a connection."""
-
-    messages: collections.deque[bytes] = field(default_factory=collections.deque)
-    size: int = 0
-
-    def offer(self, data: bytes) -> bool:
-        """Adds a message if it fits. A message of any size fits an empty backlog."""
-        if self.messages and self.size + len(data) + _OVERHEAD > _BACKLOG_BYTES:
-            return False
-        self.messages.append(data)
-        self.size += len(data) + _OVERHEAD
-        return True
-
-    def pump(self, session: Session) -> None:
-        while self.messages and session.has_room(one_way=True):
-            data = self.messages.popleft()
-            self.size -= len(data) + _OVERHEAD
-            session.send(data)
-
-
 class AsyncListener:
-    """Serves paths at a UDP address. Create it while the event loop runs; it listens at once."""
+    """Serves paths at a UDP address or a Unix socket. Create it while the event loop runs; it listens at once."""
 
     def __init__(
         self,
         address: str,
-        identity: Identity,
+        identity: Identity | None = None,
         *,
         trust: Trust | None = None,
         max_connections: int = DEFAULT_MAX_CONNECTIONS,
@@ -67,23 +46,42 @@ class AsyncListener:
 
         With trust, only those clients may connect. Without it anybody may, and a client that presents
         a key is still named in Message.peer.
+
+        weida+unix://FILE is a Unix socket instead, which only this user can connect to. It needs no identity.
         """
-        host, port = _address.split(address)
         self._trust, self._max_connections = trust, check_positive("max_connections", max_connections)
+        self._identity = identity
         self._routes: dict[str, Route | None] = {}
-        self._inboxes: list[Inbox[tuple[Session, Arrival]]] = []
+        self._receivers: list[Receiver] = []
+        self._pairs: list[AsyncBoundPair] = []
+        self._buses: list[AsyncBus] = []
         # A closed connection counts until its messages are taken, so that max_connections bounds memory.
-        self._sessions: dict[Session, _Backlog] = {}
+        self._sessions: dict[Session, Backlog] = {}
         self._changed = Signal()
         self._closed = False
+        self._server: _udp.Server | _unix_server.Server
+        if address.startswith(_address.UNIX):
+            self._bind_unix(_address.parse_socket(address.removeprefix(_address.UNIX)))
+        else:
+            self._bind_udp(*_address.split(address))
+
+    def _bind_udp(self, host: str, port: int) -> None:
+        if self._identity is None:
+            raise ValueError("a listener at host:port needs an identity, such as Identity.open(DIRECTORY)")
         found = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_DGRAM)
         family, _, _, _, target = min(found, key=lambda info: info[0] != socket.AF_INET)
-        self._server = _udp.Server(family, target, identity, self._accept)
+        self._server = _udp.Server(family, target, self._identity, self._accept)
         name = socket.gethostname() if target[0] in ("0.0.0.0", "::") else host
-        self._base = f"weida://{identity.fingerprint}@{_address.join(name, self._server.port)}"
+        self._base = f"weida://{self._identity.fingerprint}@{_address.join(name, self._server.port)}"
+
+    def _bind_unix(self, file: str) -> None:
+        if self._trust is not None:
+            raise ValueError("the clients of a Unix socket have no keys; remove trust")
+        self._server = _unix_server.Server(file, self._accept)
+        self._base = _address.join_socket(file)
 
     def url(self, path: str) -> str:
-        """Returns the address at which peers reach a path. It pins this listener's key."""
+        """Returns the address at which peers reach a path. Over QUIC, it pins this listener's key."""
         return self._base + check_path(path)
 
     def replier(
@@ -99,44 +97,57 @@ class AsyncListener:
         The handler is cancelled when its requester gives up or disconnects. A ReplyError is sent to the
         requester. Any other exception is logged, and the requester gets UnknownOutcomeError.
         """
-        turns = asyncio.Semaphore(check_positive("concurrency", concurrency))
+        self._register(path, whole_route(path, handler, concurrency, max_message_bytes))
 
-        async def answer(session: Session, arrival: Arrival) -> None:
-            try:
-                if arrival.body is None:
-                    raise ReplyError(ErrorCode.REJECTED.value, f"the request is larger than {max_message_bytes} bytes")
-                async with turns:
-                    reply = await handler(to_message(arrival.header, arrival.body, session.peer))
-                reply = reply if isinstance(reply, Message) else Message(reply)
-                data = to_stream(None, reply.body, reply.topic, reply.content_type)
-            except ReplyError as e:
-                text = str(e.message).encode(errors="replace")[:1024].decode(errors="ignore")
-                data = _wire.encode(_wire.Error(int(e.code), text or None))
-            except Exception:
-                log.exception("the handler of %s failed", path)
-                data = _wire.encode(_wire.Error(ErrorCode.INTERNAL.value))
-            session.write(arrival.stream, data)
+    def stream_replier(
+        self,
+        path: str,
+        handler: Callable[[AsyncRequest], Awaitable[bytes | Message | None]],
+        *,
+        concurrency: int = DEFAULT_CONCURRENCY,
+    ) -> None:
+        """Is like replier, but calls handler as soon as a request begins, whatever its size.
 
-        def deliver(session: Session, arrival: Arrival) -> None:
-            def done(_: object) -> None:
-                del session.handlers[arrival.stream]
-                session.write(arrival.stream, _wire.encode(_wire.Error(ErrorCode.NO_REPLY.value)))  # if it has none
-                arrival.release()
+        The handler either returns the reply, or writes it with request.reply and returns None. An exception
+        after the reply has begun makes the reply incomplete.
+        """
+        self._register(path, streaming_route(path, handler, concurrency))
 
-            if not session.link.can_write(arrival.stream):  # the requester has given up already
-                arrival.release()
-                return
-            session.handlers[arrival.stream] = asyncio.create_task(answer(session, arrival))
-            session.handlers[arrival.stream].add_done_callback(done)
-
-        self._register(path, Route(True, check_positive("max_message_bytes", max_message_bytes), deliver))
-
-    def puller(self, path: str, *, max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES) -> AsyncPuller:
-        """Receives the one-way messages for path. It refuses and logs larger ones."""
+    def puller(
+        self, path: str, *, max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES, streaming: bool = False
+    ) -> AsyncPuller:
+        """Receives the one-way messages for path. Unless it is streaming, it refuses and logs larger ones."""
         puller = AsyncPuller()
-        self._register(path, inbox_route(puller._inbox, check_positive("max_message_bytes", max_message_bytes)))
-        self._inboxes.append(puller._inbox)
+        puller._listen(max_message_bytes, streaming)
+        self._register_receiver(path, puller)
         return puller
+
+    def pair(
+        self, path: str, *, max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES, streaming: bool = False
+    ) -> AsyncBoundPair:
+        """Exchanges one-way messages with one AsyncPair at a time. It receives as a puller does."""
+        pair = AsyncBoundPair()._open(self, path, max_message_bytes, streaming)
+        self._register_receiver(path, pair)
+        self._pairs.append(pair)
+        pair._elect()
+        return pair
+
+    def bus(
+        self,
+        path: str,
+        *,
+        trust: Trust | None = None,
+        max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES,
+        streaming: bool = False,
+    ) -> AsyncBus:
+        """Makes path a member of a bus. It receives as a puller does, and dials with this listener's identity.
+
+        trust decides for the members' addresses that have no fingerprint.
+        """
+        bus = AsyncBus()._open(self._identity, trust, max_message_bytes, streaming)
+        self._register_receiver(path, bus)
+        self._buses.append(bus)
+        return bus
 
     def publisher(self, path: str) -> AsyncPublisher:
         """Sends messages to the subscribers of path."""
@@ -153,12 +164,13 @@ class AsyncListener:
         self._closed = True
         self._changed.notify()
 
-        def every(done: Callable[[Session, _Backlog], bool]) -> Callable[[], bool]:
+        def every(done: Callable[[Session, Backlog], bool]) -> Callable[[], bool]:
             return lambda: all(s.link.closure or done(s, backlog) for s, backlog in self._sessions.items())
 
         try:
             for session in self._sessions:
                 session.leave()
+            await asyncio.gather(*(bus._close(timeout) for bus in self._buses))
             await self._changed.within(timeout, every(lambda s, b: s.flushed and not (s.handlers or b.messages)))
             await self._changed.within(_GRACE, every(lambda s, b: False))
             await self._changed.within(_LINGER, every(lambda s, b: s.peer_leaving and s.link.all_read()))
@@ -166,8 +178,8 @@ class AsyncListener:
             for link in [*self._server.handshaking, *(session.link for session in self._sessions)]:
                 link.close(Code.SHUTDOWN)
             self._server.close()
-            for inbox in self._inboxes:
-                inbox.end(ClosedError("the listener is closed"))
+            for receiver in self._receivers:
+                receiver._inbox.end(ClosedError("the listener is closed"))
 
     async def __aenter__(self) -> Self:
         return self
@@ -187,6 +199,10 @@ class AsyncListener:
             raise ValueError(f"{path} is already in use")
         self._routes[path] = route
 
+    def _register_receiver(self, path: str, receiver: Receiver) -> None:
+        self._register(path, receiver._route)
+        self._receivers.append(receiver)
+
     def _accept(self, link: Link) -> None:
         session = Session(link, self._trust, None, self._session_changed)
         session.routes, session.admit = self._routes, lambda: self._admit(session)
@@ -198,7 +214,7 @@ class AsyncListener:
         elif len(self._sessions) >= self._max_connections:
             session.link.close(Code.LIMIT_EXCEEDED, "too many connections")
         else:
-            self._sessions[session] = _Backlog()
+            self._sessions[session] = Backlog()
         return session in self._sessions
 
     def _session_changed(self, session: Session) -> None:
@@ -208,67 +224,10 @@ class AsyncListener:
             self._sessions.pop(session, None)
         elif backlog := self._sessions.get(session):
             backlog.pump(session)
+        for pair in self._pairs:
+            pair._elect()
         self._changed.notify()
 
 
-class AsyncPuller:
+class AsyncPuller(Receiver):
     """Receives one-way messages, each sender's in order. Senders wait while it is not read."""
-
-    def __init__(self) -> None:
-        self._inbox: Inbox[tuple[Session, Arrival]] = Inbox()
-
-    async def recv(self, timeout: float | None = None) -> Message:
-        """Returns the next message, or raises TimeoutError."""
-        return await take(self._inbox, timeout)
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> Message:
-        try:
-            return await self.recv()
-        except ClosedError:
-            raise StopAsyncIteration from None
-
-
-class AsyncPublisher:
-    """Sends messages to subscribers, and never waits for one."""
-
-    _listener: AsyncListener
-    _path: str
-    _dropped = 0
-
-    @property
-    def dropped(self) -> int:
-        """How many copies were dropped because their subscriber was 8 MiB behind."""
-        return self._dropped
-
-    def _subscribers(self, topic: str | None) -> list[Session]:
-        return [
-            session
-            for session in self._listener._sessions
-            if not session.link.closure
-            and any(path == self._path and (topic is None or _wire.matches(f, topic)) for path, f in session.filters)
-        ]
-
-    def publish(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
-        """Queues a copy for each subscriber with a matching filter, and returns how many it queued."""
-        self._listener._check_open()
-        data, copies = to_stream(self._path, body, topic, content_type), 0
-        for session in self._subscribers(topic):
-            backlog = self._listener._sessions[session]
-            if backlog.offer(data):
-                backlog.pump(session)
-                copies += 1
-            else:
-                self._dropped += 1
-        return copies
-
-    async def wait_for_subscribers(self, count: int = 1, timeout: float | None = None) -> None:
-        """Waits until count peers have subscribed, or raises TimeoutError. Earlier messages would miss them."""
-        listener = self._listener
-        if not await listener._changed.within(
-            timeout, lambda: listener._closed or len(self._subscribers(None)) >= count
-        ):
-            raise TimeoutError(f"fewer than {count} subscribers after {timeout} s")
-        listener._check_open()

@@ -24,7 +24,11 @@ class Level(enum.IntEnum):
 
 @dataclass(frozen=True)
 class Message:
-    """A whole message. peer is the fingerprint that its sender proved, or None if it is anonymous."""
+    """A whole message.
+
+    peer is the fingerprint that its sender proved, or None if it is anonymous. Over a Unix socket, it is the
+    sender's user, as in "uid:1000".
+    """
 
     body: bytes
     topic: str = ""
@@ -36,16 +40,25 @@ def to_message(header: _wire.Data, body: bytes, peer: str | None) -> Message:
     return Message(body, header.topic or "", header.content_type or "", peer)
 
 
-def to_stream(path: str | None, body: bytes, topic: str, content_type: str, record_id: bytes | None = None) -> bytes:
-    """Returns the DATA frame and the payload of a message."""
-    if not isinstance(body, (bytes, bytearray)):
-        raise TypeError(f"the body must be bytes, not {type(body).__name__}")
-    header = _wire.Data(
+def to_header(path: str | None, topic: str, content_type: str) -> _wire.Data:
+    return _wire.Data(
         endpoint=path,
-        content_len=len(body),
         content_type=check_text("content type", content_type, 256) or None,
         topic=check_text("topic", topic, 256) or None,
     )
+
+
+def whole_header(path: str | None, body: bytes, topic: str, content_type: str) -> _wire.Data:
+    if not isinstance(body, (bytes, bytearray)):
+        raise TypeError(f"the body must be bytes, not {type(body).__name__}")
+    header = to_header(path, topic, content_type)
+    header.content_len = len(body)
+    return header
+
+
+def to_stream(path: str | None, body: bytes, topic: str, content_type: str, record_id: bytes | None = None) -> bytes:
+    """Returns the DATA frame and the payload of a request or a reply."""
+    header = whole_header(path, body, topic, content_type)
     if record_id is not None:
         header.extensions[_wire.RECORD_ID] = record_id
         header.extensions[_wire.EXACT_LENGTH] = b""

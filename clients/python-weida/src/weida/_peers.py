@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from . import _address, _udp
+from . import _address, _udp, _unix
 from ._errors import ClosedError, ConnectError, UntrustedError, WeidaError
 from ._identity import Identity, Trust
 from ._quic import log
@@ -37,11 +37,12 @@ class _Permanent(Exception):
 
 
 @dataclass
-class _Slot:
+class Slot:
     """An address and its current connection."""
 
+    text: str  # the address as it was given
     address: _address.Address
-    trust: Trust
+    trust: Trust | None  # None for a Unix socket
     session: Session | None = None
     error: WeidaError | None = None  # why there is no usable session
     given_up: bool = False
@@ -54,19 +55,21 @@ class Peers:
         # attach prepares a new session, before it is used. It gets the path of its address.
         self.attach: Callable[[Session, str], None] | None = None
         self.detach: Callable[[Session], None] = lambda session: None
+        self.progressed: Callable[[Session], None] = lambda session: None
         self.close_code: Callable[[Session], Code] = lambda session: Code.NO_ERROR
         self.ended: Callable[[WeidaError], None] = lambda error: None  # no connection will follow
         self.capabilities: list[int] = []  # further codes for each HELLO
         self.paths: dict[Session, str] = {}  # the attached sessions that are still open
         self.changed = Signal()
         self._identity = identity
-        self._slots: list[_Slot] = []
-        for address in map(_address.parse, [addresses] if isinstance(addresses, str) else addresses):
+        self.slots: list[Slot] = []
+        for text in [addresses] if isinstance(addresses, str) else addresses:
+            address = _address.parse(text)
             accepted = Trust(address.pin) if address.pin else trust
-            if accepted is None:
+            if accepted is None and not address.socket:
                 raise ValueError(f"{address}: put the server's fingerprint in the address, or pass trust")
-            self._slots.append(_Slot(address, accepted))
-        if not self._slots:
+            self.slots.append(Slot(text, address, None if address.socket else accepted))
+        if not self.slots:
             raise ValueError("there is no address")
         self._tasks: list[asyncio.Task[None]] = []
         self._turn = asyncio.Lock()  # callers get their sessions in order
@@ -75,24 +78,27 @@ class Peers:
 
     def start(self) -> None:
         if not self._tasks and not self._end:
-            self._tasks = [asyncio.create_task(self._maintain(slot)) for slot in self._slots]
+            self._tasks = [asyncio.create_task(self._maintain(slot)) for slot in self.slots]
+
+    def check_open(self) -> None:
+        if self._end:
+            raise copy.copy(self._end)
 
     def usable(self) -> list[Session]:
-        return [slot.session for slot in self._slots if slot.session and slot.session.usable]
+        return [slot.session for slot in self.slots if slot.session and slot.session.usable]
 
     def unreachable(self, seconds: float | None) -> ConnectError:
         """Returns the error of a call that has waited in vain."""
         if self.usable():
             return ConnectError(f"not sent within {seconds} s: the peer is not taking messages")
-        causes = "; ".join(str(slot.error or f"{slot.address}: no answer") for slot in self._slots)
+        causes = "; ".join(str(slot.error or f"{slot.address}: no answer") for slot in self.slots)
         return ConnectError(f"not connected within {seconds} s: {causes}")
 
     async def connect(self, seconds: float | None) -> None:
         self.start()
         if not await self.changed.within(seconds, lambda: self._end or self.paths):
             raise self.unreachable(seconds)
-        if self._end:
-            raise copy.copy(self._end)
+        self.check_open()
 
     async def pick(self, one_way: bool) -> tuple[Session, str]:
         """Waits for a session with room for a message, and returns it with its path. Use it before any await."""
@@ -103,8 +109,7 @@ class Peers:
         self.start()
         async with self._turn:
             await self.changed.until(lambda: self._end or ready())
-        if self._end:
-            raise copy.copy(self._end)
+        self.check_open()
         sessions = ready()
         self._rotation += 1
         session = sessions[self._rotation % len(sessions)]
@@ -135,31 +140,35 @@ class Peers:
     def _session_changed(self, session: Session) -> None:
         if session.link.closure and self.paths.pop(session, None):
             self.detach(session)
+        self.progressed(session)
         self.changed.notify()
 
-    async def _maintain(self, slot: _Slot) -> None:
+    async def _maintain(self, slot: Slot) -> None:
         """Keeps slot connected until it is cancelled or gives up."""
         failures = 0
         while True:
             try:
                 began = time.monotonic()
-                session = await self._dial(slot, _ATTEMPT_TIMEOUT * (5 if failures % 4 == 3 else 1))
+                dial = self._dial_local if slot.address.socket else self._dial
+                session = await dial(slot, _ATTEMPT_TIMEOUT * (5 if failures % 4 == 3 else 1))
                 await self._use(slot, session)
                 failures = 1 if time.monotonic() - began > _MAX_BACKOFF else failures + 1
             except ConnectError as e:
                 slot.error, failures = e, failures + 1
+                self.changed.notify()
             except _Permanent as e:
                 slot.error, slot.given_up = e.args[0], True
                 if slot.session:
                     slot.session.link.close(Code.NO_ERROR)
-                if all(other.given_up for other in self._slots):
+                if all(other.given_up for other in self.slots):
                     self._finish(e.args[0])
                 else:
                     log.warning("giving up an address: %s", slot.error)
+                    self.changed.notify()
                 return
             await asyncio.sleep(backoff(failures))
 
-    async def _use(self, slot: _Slot, session: Session) -> None:
+    async def _use(self, slot: Slot, session: Session) -> None:
         """Puts a new session in its slot, and returns when the address should be dialled again."""
         old = slot.session
         if old and not old.link.closure and not old.peer_leaving:
@@ -177,7 +186,9 @@ class Peers:
                 old.link.close(Code.NO_ERROR, "the peer has restarted")
         if session is not old and not session.link.closure:
             assert session.peer
-            slot.session, slot.trust = session, Trust(session.peer)  # a redial must find the same key
+            slot.session = session
+            if slot.trust:
+                slot.trust = Trust(session.peer)  # a redial must find the same key
             self.paths[session] = slot.address.path
             if self.attach:
                 self.attach(session, slot.address.path)
@@ -193,7 +204,29 @@ class Peers:
         # An application that takes no messages must not collect those of ever more connections.
         await self.changed.until(lambda: not old or old is session or not old.link.closure or old.finished)
 
-    async def _dial(self, slot: _Slot, seconds: float) -> Session:
+    async def _dial_local(self, slot: Slot, seconds: float) -> Session:
+        """Returns a session over a Unix socket that has negotiated."""
+        assert slot.address.socket
+        try:
+            async with asyncio.timeout(seconds):
+                link = await _unix.dial(slot.address.socket)
+        except OSError as e:
+            raise ConnectError(f"{slot.address}: {str(e) or 'no answer'}") from None
+        session = Session(link, None, None, self._session_changed)
+        session.capabilities = self.capabilities
+        try:
+            await self.changed.within(seconds, lambda: session.usable or link.closure)
+        except asyncio.CancelledError:
+            link.close(Code.NO_ERROR)
+            raise
+        if session.usable:
+            return session
+        why = link.closure
+        link.close(Code.NO_ERROR)
+        # A socket carries no reason, so a failed negotiation cannot be told from a late HELLO, and is retried.
+        raise ConnectError(f"{slot.address}: {describe(why) if why else 'no answer'}")
+
+    async def _dial(self, slot: Slot, seconds: float) -> Session:
         """Races the addresses of a name, and returns the first session that has negotiated."""
         address, attempts, winner = slot.address, list[Session](), None
         problem = "no answer: check that the peer is running and that no firewall blocks UDP"

@@ -142,10 +142,15 @@ class Link:
     def can_write(self, stream: int) -> bool:
         return self.closure is None and self._quic.can_send_stream_data(stream)
 
-    def write(self, stream: int, data: bytes) -> None:
-        """Queues all the data of a stream, and its end."""
-        self._quic.send_stream_data(stream, data, end_stream=True)
+    def write(self, stream: int, data: bytes, end: bool = True) -> None:
+        """Queues data of a stream, and by default its end."""
+        self._quic.send_stream_data(stream, data, end_stream=end)
         self.wake()
+
+    def unacknowledged(self, stream: int) -> int:
+        """Returns the number of bytes that the link holds for a stream."""
+        state = self._quic._streams.get(stream)
+        return len(state.sender._buffer) if state else 0
 
     def acknowledged(self, stream: int) -> bool:
         """Reports whether the peer has all that was written, if the stream was neither reset nor stopped."""
@@ -183,8 +188,19 @@ class Link:
         self.wake()
 
     def close(self, code: Code, reason: str = "") -> None:
+        if code in (Code.NO_ERROR, Code.SHUTDOWN) and not self.closure:
+            self._acknowledge_now()
         self._quic.close(code, reason_phrase=reason.encode()[:256].decode(errors="ignore"))
         self._finish()
+
+    def _acknowledge_now(self) -> None:
+        """Sends the acknowledgement that QUIC delays. Without it, the peer has no receipt for its last message."""
+        now = self._loop.time()
+        for space in self._quic._spaces.values():
+            if space.ack_at is not None:
+                space.ack_at = now
+        for data, to in self._quic.datagrams_to_send(now):
+            self._send(data, to)
 
     def distrust(self) -> None:
         self._quic.close(QuicErrorCode.CRYPTO_ERROR + _BAD_CERTIFICATE, QuicFrameType.CRYPTO, "untrusted key")

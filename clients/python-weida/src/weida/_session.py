@@ -9,15 +9,29 @@ from dataclasses import dataclass, field, replace
 
 from cryptography import x509
 
-from . import _wire
+from . import _guarantees, _unix, _wire
 from ._cbor import Violation
-from ._errors import RefusedError, ReplyError, UnknownOutcomeError, UntrustedError, WeidaError, explain
+from ._errors import (
+    IncompleteError,
+    RefusedError,
+    ReplyError,
+    UnknownOutcomeError,
+    UntrustedError,
+    WeidaError,
+    explain,
+)
+from ._flow import Incoming, Outgoing
 from ._identity import Trust, fingerprint_of
 from ._inbound import Arrival, Inbound, Target, is_one_way, next_window
-from ._quic import MAX_STREAMS, STREAM_WINDOW, Closure, Link
+from ._link import Link
+from ._quic import MAX_STREAMS, STREAM_WINDOW, Closure
+from ._sequence import Numbers, Scope
+from ._waiting import Signal
 from ._wire import Code, Data, ErrorCode, Frame
 
 _HELLO = _wire.Hello([0], _wire.MAX_HEADER_BYTES, MAX_STREAMS, [_wire.BATCHES, _wire.LEAVING], [])
+# Unix sockets have no order of their own, and no cost for a stream that batches would save.
+_LOCAL_HELLO = replace(_HELLO, capabilities=[_wire.LEAVING], offered=_guarantees.IN_ORDER)
 _HELLO_TIMEOUT = 10.0
 NO_HELLO = "no HELLO arrived in time"
 MAX_FILTERS = 256
@@ -55,12 +69,18 @@ class Route:
     exchanges: bool  # it takes requests instead of one-way transfers
     max_bytes: int
     deliver: Callable[[Session, Arrival], None]
+    streams: bool = False  # it takes messages in parts
+    by_topic: bool = False  # its messages are numbered as a publisher's are
+    admit: Callable[[Session], bool] = lambda session: True  # is asked for each stream
 
 
 @dataclass
-class _Exchange:
+class Exchange:
+    """A request that awaits its reply. If it has a payload, the reply's body goes there as it arrives."""
+
     reply: asyncio.Future[tuple[Data, bytes] | WeidaError]
     max_bytes: int
+    payload: Incoming | None = None
     buffer: bytearray = field(default_factory=bytearray)
     size: int = 0  # bytes received
     window: int = STREAM_WINDOW
@@ -89,6 +109,10 @@ def _reply_error(frame: _wire.Error) -> WeidaError:
     return UnknownOutcomeError(explain(what, frame.message))
 
 
+def _scope_of(header: Data, by_topic: bool) -> Scope:
+    return header.endpoint or "", (header.topic or "") if by_topic else None
+
+
 class Session:
     """The handler of a link. It calls changed whenever its state may have changed.
 
@@ -109,9 +133,13 @@ class Session:
         self._leaving = False
         self._trust, self._host, self._changed = trust, host, changed
         self._inbound = Inbound(link, self._control, self._route, lambda: changed(self))
-        self._exchanges: dict[int, _Exchange] = {}
+        self._exchanges: dict[int, Exchange] = {}
         self._writes: dict[int, tuple[int, Receipt | None]] = {}  # unacknowledged streams, with their sizes
         self._write_bytes = 0
+        self._outgoing: dict[int, Outgoing] = {}  # unacknowledged streams that are written in parts
+        self._progress = Signal()
+        self._hello = _LOCAL_HELLO if isinstance(link, _unix.Link) else _HELLO
+        self._numbers: Numbers | None = None  # if an order was negotiated
         self._hello_timer: asyncio.TimerHandle | None = None
         link.handler = self
 
@@ -122,7 +150,7 @@ class Session:
     @property
     def flushed(self) -> bool:
         """The peer's transport has everything that this side sent."""
-        return not self._writes
+        return not self._writes and not any(outgoing.is_ended for outgoing in self._outgoing.values())
 
     @property
     def finished(self) -> bool:
@@ -152,6 +180,35 @@ class Session:
     def send(self, data: bytes, receipt: Receipt | None = None) -> None:
         self.write(self.link.next_stream(True), data, receipt)
 
+    def number(self, header: Data, by_topic: bool = False) -> bytes:
+        """Returns the frame of a one-way transfer, with the next sequence number if the connection has them."""
+        if self._numbers:
+            header = replace(header, sequence=self._numbers.take(_scope_of(header, by_topic)))
+        return _wire.encode(header)
+
+    def open(self, stream: int, header: bytes) -> Outgoing:
+        """Writes the header of a message whose payload follows in parts."""
+        outgoing = Outgoing(self.link, stream, self._progress, lambda: self._outgoing.pop(stream, None))
+        if self.link.can_write(stream):
+            self._outgoing[stream] = outgoing
+            self.link.write(stream, header, end=False)
+        else:
+            outgoing.fail(UnknownOutcomeError("the peer has stopped reading"))
+        return outgoing
+
+    def open_exchange(self, header: bytes) -> tuple[Outgoing, Exchange]:
+        """Begins a request on a usable session. Both the request and the reply are in parts."""
+        stream = self.link.next_stream(False)
+        payload = Incoming(functools.partial(self.link.widen, stream), functools.partial(self.abandon, stream))
+        self._exchanges[stream] = Exchange(asyncio.get_running_loop().create_future(), 0, payload)
+        return self.open(stream, header), self._exchanges[stream]
+
+    def abandon(self, stream: int) -> None:
+        """Stops the reply of an exchange in parts, unless it has ended."""
+        if stream in self._exchanges:
+            self._answer(stream, UnknownOutcomeError("the exchange is closed"))
+            self.link.stop(stream, Code.CANCELED)
+
     def report(self, header: Data, level: int | None, offset: int = 0) -> None:
         """Sends and ends the report that a message requested. It omits a level that was not requested."""
         if header.report_id is not None:
@@ -161,7 +218,7 @@ class Session:
     async def exchange(self, data: bytes, max_bytes: int) -> tuple[Data, bytes]:
         """Sends a request on a usable session, and returns the reply."""
         stream = self.link.next_stream(False)
-        exchange = self._exchanges[stream] = _Exchange(asyncio.get_running_loop().create_future(), max_bytes)
+        exchange = self._exchanges[stream] = Exchange(asyncio.get_running_loop().create_future(), max_bytes)
         self.write(stream, data)
         try:
             reply = await exchange.reply
@@ -188,7 +245,10 @@ class Session:
                 self.link.reset(stream, Code.SHUTDOWN)
             return None
         if route and route.exchanges == exchange:
-            return Target(route.max_bytes, functools.partial(route.deliver, self))
+            if route.admit(self):
+                return Target(route.max_bytes, functools.partial(route.deliver, self), route.streams)
+            self.link.stop(stream, Code.LIMIT_EXCEEDED)
+            return None
         known = path in self.routes
         self.link.stop(stream, Code.UNSUPPORTED if known else Code.UNKNOWN_ENDPOINT)
         if exchange:
@@ -212,10 +272,12 @@ class Session:
         if self.theirs:
             raise Violation("a second HELLO")
         try:
-            _wire.negotiate(_HELLO, theirs)
+            _, agreed = _wire.negotiate(self._hello, theirs)
         except Violation as e:
             raise _Fatal(Code.NEGOTIATION_FAILED, str(e)) from None
         self.theirs = theirs
+        if _guarantees.is_numbered(agreed):
+            self._numbers = Numbers()
         if self._hello_timer:
             self._hello_timer.cancel()
         self._inbound.start(_wire.BATCHES in theirs.capabilities)
@@ -230,8 +292,10 @@ class Session:
         exchange = self._exchanges.pop(stream, None)
         if exchange and not exchange.reply.done():
             exchange.reply.set_result(outcome)
+        elif exchange and exchange.payload and isinstance(outcome, WeidaError):
+            exchange.payload.fail(IncompleteError(f"the reply is incomplete: {outcome}"))
 
-    def _read_reply(self, stream: int, x: _Exchange, data: bytes, end: bool) -> None:
+    def _read_reply(self, stream: int, x: Exchange, data: bytes, end: bool) -> None:
         x.size += len(data)
         x.buffer += data
         if x.header is None:
@@ -248,7 +312,14 @@ class Session:
                 raise Violation(f"{type(frame).__name__} is not allowed in a reply")
             x.header = frame
             del x.buffer[:length]
-        if len(x.buffer) > x.max_bytes:
+            if x.payload:
+                x.reply.set_result((frame, b""))
+        if x.payload:
+            x.payload.feed(x.buffer, end)
+            x.buffer.clear()
+            if end:
+                del self._exchanges[stream]
+        elif len(x.buffer) > x.max_bytes:
             self.link.stop(stream, Code.CANCELED)
             self._answer(stream, UnknownOutcomeError(f"the reply is larger than max_message_bytes, {x.max_bytes}"))
         elif end:
@@ -263,20 +334,32 @@ class Session:
     def _violated(self, e: Violation) -> None:
         self.link.close(e.code if isinstance(e, _Fatal) else Code.PROTOCOL_VIOLATION, str(e))
 
-    # The methods of _quic.Handler.
+    # The methods of _quic.Handler and _unix.Handler.
+
+    def classify(self, header: Data) -> tuple[bool, Scope]:
+        route = self.routes.get(header.endpoint or "")
+        if self.link.dialled or self._numbers:
+            one_way = self.link.dialled or header.sequence is not None
+        else:
+            one_way = route is not None and not route.exchanges
+        return one_way, _scope_of(header, route is not None and route.by_topic)
 
     def authenticated(self, chain: list[x509.Certificate]) -> None:
         try:
             if self._trust:
                 self._trust._verify(chain, self._host)
         except UntrustedError as e:
+            assert not isinstance(self.link, _unix.Link)  # which has no trust
             self.untrusted = e
             self.link.distrust()
             return
-        self.peer = fingerprint_of(chain[0].public_key()) if chain else None
+        if isinstance(self.link, _unix.Link):
+            self.peer = f"uid:{self.link.credentials[0]}"
+        elif chain:
+            self.peer = fingerprint_of(chain[0].public_key())
         if not self.admit():
             return
-        self.send(_wire.encode(replace(_HELLO, capabilities=_HELLO.capabilities + self.capabilities)))
+        self.send(_wire.encode(replace(self._hello, capabilities=self._hello.capabilities + self.capabilities)))
         self._hello_timer = asyncio.get_running_loop().call_later(
             max(_HELLO_TIMEOUT, 10 * self.link.rtt), self.link.close, Code.NEGOTIATION_FAILED, NO_HELLO
         )
@@ -292,6 +375,9 @@ class Session:
 
     def was_reset(self, stream: int, code: int) -> None:
         if not self._is_ours(stream):
+            reply = self._outgoing.get(stream)
+            if reply and not reply.is_ended and self._inbound.is_streaming(stream):  # and so was not stopped here
+                reply.fail(UnknownOutcomeError("the requester has abandoned its request"))
             try:
                 if self._inbound.was_reset(stream) == 0 and is_one_way(stream) and code == Code.SHUTDOWN:
                     self.peer_leaving = True
@@ -304,17 +390,22 @@ class Session:
             self._answer(stream, UnknownOutcomeError("the peer abandoned the reply"))
 
     def was_stopped(self, stream: int, code: int) -> None:
+        error: WeidaError = UnknownOutcomeError(f"the peer stopped reading, with code {code}")
         if code in _STOPS:
-            self._written(stream, RefusedError(_STOPS[Code(code)]))
-        else:
-            self._written(stream, UnknownOutcomeError(f"the peer stopped reading, with code {code}"))
+            error = RefusedError(_STOPS[Code(code)])
+        self._written(stream, error)
+        if outgoing := self._outgoing.get(stream):
+            outgoing.fail(error)
         if handler := self.handlers.get(stream):
             handler.cancel()
 
     def progressed(self) -> None:
         for stream in [stream for stream in self._writes if self.link.acknowledged(stream)]:
             self._written(stream, None)
-        if self.peer_leaving and self.link.dialled and not self._exchanges:
+        for outgoing in list(self._outgoing.values()):
+            outgoing.progressed()
+        self._progress.notify()
+        if self.peer_leaving and self.link.dialled and not self._exchanges and not self._outgoing:
             self.leave()
         self._changed(self)
 
@@ -323,6 +414,8 @@ class Session:
             self._hello_timer.cancel()
         for stream in list(self._writes):
             self._written(stream, UnknownOutcomeError(f"no receipt: {describe(why)}"))
+        for outgoing in list(self._outgoing.values()):
+            outgoing.fail(UnknownOutcomeError(f"no receipt: {describe(why)}"))
         for stream in list(self._exchanges):
             self._answer(stream, UnknownOutcomeError(f"no reply: {describe(why)}"))
         for handler in self.handlers.values():

@@ -1,0 +1,61 @@
+"""The thread that runs the connections of all blocking endpoints."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import functools
+import os
+import threading
+from collections.abc import Callable, Coroutine
+from typing import Any, Generic, Self, TypeVar
+
+from ._errors import ClosedError
+
+T = TypeVar("T")
+
+
+class Background:
+    """An event loop on its own thread."""
+
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+        self._loop = asyncio.new_event_loop()
+        threading.Thread(target=self._loop.run_forever, name="weida", daemon=True).start()
+
+    def start(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+        if os.getpid() != self._pid:
+            work.close()
+            raise ClosedError("the endpoint belongs to the parent process: create another after fork")
+        if threading.current_thread().name == "weida":
+            work.close()
+            raise RuntimeError("a future's callback must not call an endpoint, because it runs on their thread")
+        return asyncio.run_coroutine_threadsafe(work, self._loop)
+
+    def run(self, work: Coroutine[Any, Any, T]) -> T:
+        future = self.start(work)
+        try:
+            return future.result()
+        finally:
+            future.cancel()  # after Ctrl-C
+
+    def call(self, function: Callable[[], T]) -> T:
+        async def work() -> T:
+            return function()
+
+        return self.run(work())
+
+
+background = functools.cache(Background)  # by process, because a fork has no threads
+
+
+class Twin(Generic[T]):
+    """The blocking twin of an object that lives on the background thread."""
+
+    _thread: Background
+    _inner: T
+
+    def _wrap(self, thread: Background, inner: T) -> Self:
+        self._thread = thread
+        self._inner = inner
+        return self

@@ -1,0 +1,183 @@
+"""The blocking twins of a listener and its endpoints."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import os
+from collections.abc import Awaitable, Callable
+from types import TracebackType
+from typing import Self, TypeVar
+
+from ._background import Twin, background
+from ._blocking import BlockingReceiver, BlockingSender
+from ._blocking_streams import Publication, Request
+from ._bus import AsyncBus
+from ._identity import Identity, Trust
+from ._listener import DEFAULT_CLOSE_TIMEOUT, DEFAULT_CONCURRENCY, DEFAULT_MAX_CONNECTIONS, AsyncListener, AsyncPuller
+from ._message import DEFAULT_MAX_MESSAGE_BYTES, DEFAULT_TIMEOUT, Message
+from ._oneway import Receiver, Sender
+from ._pair import AsyncBoundPair
+from ._publisher import AsyncPublisher
+
+A = TypeVar("A")
+R = TypeVar("R")
+
+
+class Listener:
+    """A blocking AsyncListener."""
+
+    def __init__(
+        self,
+        address: str,
+        identity: Identity | None = None,
+        *,
+        trust: Trust | None = None,
+        max_connections: int = DEFAULT_MAX_CONNECTIONS,
+    ) -> None:
+        self._thread = background(os.getpid())
+        self._pools: list[concurrent.futures.Executor] = []
+        self._inner = self._thread.call(
+            lambda: AsyncListener(address, identity, trust=trust, max_connections=max_connections)
+        )
+
+    def url(self, path: str) -> str:
+        return self._inner.url(path)
+
+    def _on_threads(self, handler: Callable[[A], R], concurrency: int) -> Callable[[A], Awaitable[R]]:
+        pool = concurrent.futures.ThreadPoolExecutor(concurrency, "weida-handler")
+        self._pools.append(pool)
+
+        def call(request: A) -> R:
+            try:
+                return handler(request)
+            except StopIteration as e:  # no future can hold it
+                raise RuntimeError("the handler raised StopIteration") from e
+
+        return lambda request: asyncio.get_running_loop().run_in_executor(pool, call, request)
+
+    def replier(
+        self,
+        path: str,
+        handler: Callable[[Message], bytes | Message],
+        *,
+        concurrency: int = DEFAULT_CONCURRENCY,
+        max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES,
+    ) -> None:
+        """Calls handler on up to concurrency threads. A handler that has started is not cancelled."""
+        handle = self._on_threads(handler, concurrency)
+        self._thread.call(
+            lambda: self._inner.replier(path, handle, concurrency=concurrency, max_message_bytes=max_message_bytes)
+        )
+
+    def stream_replier(
+        self,
+        path: str,
+        handler: Callable[[Request], bytes | Message | None],
+        *,
+        concurrency: int = DEFAULT_CONCURRENCY,
+    ) -> None:
+        """Calls handler on up to concurrency threads. If its requester gives up, its reads and writes raise."""
+        handle = self._on_threads(handler, concurrency)
+        self._thread.call(
+            lambda: self._inner.stream_replier(
+                path, lambda request: handle(Request()._wrap(self._thread, request)), concurrency=concurrency
+            )
+        )
+
+    def puller(
+        self, path: str, *, max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES, streaming: bool = False
+    ) -> Puller:
+        inner = self._thread.call(
+            lambda: self._inner.puller(path, max_message_bytes=max_message_bytes, streaming=streaming)
+        )
+        return Puller()._wrap(self._thread, inner)
+
+    def pair(
+        self, path: str, *, max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES, streaming: bool = False
+    ) -> BoundPair:
+        inner = self._thread.call(
+            lambda: self._inner.pair(path, max_message_bytes=max_message_bytes, streaming=streaming)
+        )
+        return BoundPair()._wrap(self._thread, inner)
+
+    def bus(
+        self,
+        path: str,
+        *,
+        trust: Trust | None = None,
+        max_message_bytes: int = DEFAULT_MAX_MESSAGE_BYTES,
+        streaming: bool = False,
+    ) -> Bus:
+        inner = self._thread.call(
+            lambda: self._inner.bus(path, trust=trust, max_message_bytes=max_message_bytes, streaming=streaming)
+        )
+        return Bus()._wrap(self._thread, inner)
+
+    def publisher(self, path: str) -> Publisher:
+        return Publisher()._wrap(self._thread, self._thread.call(lambda: self._inner.publisher(path)))
+
+    def close(self, timeout: float | None = DEFAULT_CLOSE_TIMEOUT) -> None:
+        self._thread.run(self._inner.close(timeout))
+        for pool in self._pools:
+            pool.shutdown(wait=False)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self.close()
+
+
+class Puller(Twin[AsyncPuller], BlockingReceiver):
+    """A blocking AsyncPuller."""
+
+    def _receiver(self) -> Receiver:
+        return self._inner
+
+
+class BoundPair(Twin[AsyncBoundPair], BlockingSender, BlockingReceiver):
+    """A blocking AsyncBoundPair."""
+
+    def _sender(self) -> Sender:
+        return self._inner
+
+    def _receiver(self) -> Receiver:
+        return self._inner
+
+
+class Bus(Twin[AsyncBus], BlockingReceiver):
+    """A blocking AsyncBus."""
+
+    def _receiver(self) -> Receiver:
+        return self._inner
+
+    @property
+    def dropped(self) -> int:
+        return self._inner.dropped
+
+    def connect(self, address: str, timeout: float | None = DEFAULT_TIMEOUT) -> None:
+        self._thread.run(self._inner.connect(address, timeout))
+
+    def send(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
+        return self._thread.call(lambda: self._inner.send(body, topic=topic, content_type=content_type))
+
+
+class Publisher(Twin[AsyncPublisher]):
+    """A blocking AsyncPublisher."""
+
+    @property
+    def dropped(self) -> int:
+        return self._inner.dropped
+
+    def publish(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
+        return self._thread.call(lambda: self._inner.publish(body, topic=topic, content_type=content_type))
+
+    def open(self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT) -> Publication:
+        publication = self._thread.run(self._inner.open(topic=topic, content_type=content_type, timeout=timeout))
+        return Publication()._wrap(self._thread, publication)
+
+    def wait_for_subscribers(self, count: int = 1, timeout: float | None = None) -> None:
+        self._thread.run(self._inner.wait_for_subscribers(count, timeout))

@@ -1,0 +1,28 @@
+"""stream_memory.py send ADDRESS MIB | receive LISTEN_ADDRESS
+
+Streams one message, and prints its SHA-256 and the process's peak resident memory in MiB. The receiver first prints
+its address.
+"""
+
+import hashlib
+import random
+import resource
+import sys
+
+import weida
+
+checksum = hashlib.sha256()
+if sys.argv[1] == "send":
+    with weida.Pusher(sys.argv[2]) as pusher, pusher.open() as writer:
+        for _ in range(int(sys.argv[3])):
+            part = random.randbytes(1 << 20)
+            checksum.update(part)
+            writer.write(part)
+else:
+    with weida.Listener(sys.argv[2], weida.Identity.generate()) as listener:
+        puller = listener.puller("/p", streaming=True)
+        print(listener.url("/p"), flush=True)
+        for part in puller.recv_stream():
+            checksum.update(part)
+peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+print(checksum.hexdigest(), peak >> (20 if sys.platform == "darwin" else 10))
