@@ -2,11 +2,12 @@ package filesource
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
 // Finish has Run return once it has stored what the files have now, with each multiline record that waits for more
-// lines. An unfinished line is stored only if its writer has closed the file. While the log refuses lines, Run keeps
+// lines. An unfinished line is stored only if its file is closed or deleted. While the log refuses lines, Run keeps
 // trying until its context is done. Stats then says what is left. Finish does not wait, and may be called before Run.
 func (s *Source) Finish() { s.finishOnce.Do(func() { close(s.finishAsked) }) }
 
@@ -58,4 +59,20 @@ func (s *Source) hasFinished() bool {
 		}
 	}
 	return true
+}
+
+// hasLastCopy reports whether a file with unstored text of st is gone, so that the next start could not read it.
+func (s *Source) hasLastCopy(st *stream) bool {
+	if st.holder == nil {
+		return true
+	}
+	if st.Held == nil {
+		return false
+	}
+	isGone := func(earlier earlierFile) bool {
+		return !slices.ContainsFunc(s.streams, func(other *stream) bool {
+			return other.ID == earlier.Stream && other.holder != nil
+		})
+	}
+	return slices.ContainsFunc(st.Held.Earlier, isGone)
 }

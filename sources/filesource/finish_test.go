@@ -1,6 +1,8 @@
 package filesource
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -59,5 +61,43 @@ func TestFinishDoesNotChaseAWriter(t *testing.T) {
 	r.must(s.Run(t.Context()))
 	if r.recorder.times["last"] != 1 || s.Stats().UnreadBytes == 0 {
 		t.Errorf("stored %d records; %+v", len(r.recorder.order), s.Stats())
+	}
+}
+
+// No later start could read this text, so Finish stores it although its line is unfinished.
+func TestFinishStoresTheLastCopyOfAText(t *testing.T) {
+	for name, c := range map[string]struct {
+		container, rotates bool
+		text               string
+	}{
+		"a line":                   {false, false, "last words"},
+		"a container's line":       {true, false, criLine("stderr", "P", "last words")},
+		"a part before a rotation": {true, true, criLine("stderr", "P", "last words")},
+	} {
+		opts := Options{Paths: []string{"app.log"}, Container: c.container}
+		opts.flushAfter, opts.linePause = time.Hour, time.Hour
+		r := newRig(t, opts)
+		r.write("app.log", c.text)
+		writer, err := os.OpenFile(filepath.Join(r.dir, "app.log"), os.O_WRONLY, 0)
+		r.must(err)
+		defer writer.Close()
+		s := r.open()
+		poll(s, time.Now())
+		deleted := "app.log"
+		if c.rotates {
+			r.rotate("app.log", false)
+			r.write("app.log", criLine("stdout", "F", "other"))
+			next, err := os.OpenFile(filepath.Join(r.dir, "app.log"), os.O_WRONLY, 0)
+			r.must(err)
+			defer next.Close()
+			poll(s, time.Now())
+			deleted = "app.log.1"
+		}
+		r.must(os.Remove(filepath.Join(r.dir, deleted)))
+		s.Finish()
+		r.must(s.Run(t.Context()))
+		if r.recorder.times["last words"] != 1 {
+			t.Errorf("%s: stored %q", name, r.recorder.order)
+		}
 	}
 }

@@ -36,6 +36,8 @@ func (s *Source) endOf(st *stream, now time.Time) textEnd {
 			return growing
 		}
 		return complete
+	case s.finishing && s.hasLastCopy(st):
+		return abandoned
 	case quiet < min(s.set.linePause, timeout):
 		return paused
 	case overdue, leftByWriter:
