@@ -355,7 +355,8 @@ func (d *Daemon) Run(ctx context.Context) error {
 	exit := begun.Add(timeout)
 	wait := d.config().DeliverBeforeExit
 	delivers := wait > 0 && !errors.Is(err, errDrainLost)
-	if delivers {
+	countsRest := d.config().FailIfUndelivered
+	if delivers || countsRest {
 		d.sources.FinishFiles()
 	}
 	err = errors.Join(err, d.stopIntake(exit))
@@ -363,6 +364,8 @@ func (d *Daemon) Run(ctx context.Context) error {
 		from := time.Now()
 		d.deliverRest(from.Add(wait), exit.Add(wait))
 		exit = exit.Add(time.Since(from))
+	} else if countsRest {
+		d.awaitFiles(begun.Add(timeout / 2)) // a full log never takes the last lines, and closing needs time too
 	}
 	err = errors.Join(err, d.sources.StopFiles(exit))
 	stopChores()

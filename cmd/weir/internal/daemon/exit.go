@@ -43,6 +43,13 @@ func (d *Daemon) deliverRest(deadline, exit time.Time) {
 	}
 }
 
+// awaitFiles waits until the tailed files are read, or until the deadline.
+func (d *Daemon) awaitFiles(deadline time.Time) {
+	for d.sources.ReadsFiles() && time.Now().Before(deadline) {
+		time.Sleep(exitPollInterval)
+	}
+}
+
 // hasWork asks the files first, because their lines go to the backlog.
 func (d *Daemon) hasWork() bool {
 	return d.sources.ReadsFiles() || slices.ContainsFunc(d.deliveries, (*delivery).hasWork)

@@ -168,3 +168,18 @@ func TestHostnameReplacesTheMachinesName(t *testing.T) {
 		t.Errorf("delivered %q: %v: %s", r.accepted.String(), err, line)
 	}
 }
+
+// The file appears after the last scan, so only a look at the signal can count its line.
+func TestFailIfUndeliveredAloneCountsTheLastLines(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "new", "job.log")
+	r := startExitRig(t, http.StatusNotFound, nil, "source.file.paths", path, "deliver_before_exit", "0s",
+		"fail_if_undelivered", "true")
+	err := errors.Join(r.daemon.sources.ScanFiles(t.Context()), os.Mkdir(filepath.Dir(path), 0o700),
+		os.WriteFile(path, []byte("{}\n"), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if line, err := r.exit(); !errors.Is(err, ErrUndelivered) {
+		t.Errorf("%v: %s", err, line)
+	}
+}
