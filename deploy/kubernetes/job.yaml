@@ -95,7 +95,7 @@ spec:
       containers:
         - name: delivered
           image: weir:1.4.0
-          command: [/usr/bin/weir, drain, wait, --timeout, 10m]
+          command: [/usr/bin/weir, drain, wait, --strict, --timeout, 10m]
           env:
             - {name: WEIR_CONFIG, value: /etc/weir/weir.toml}
             - {name: WEIR_DATA_DIR, value: /data/weir}

@@ -337,6 +337,8 @@ type FileSource struct {
 	Rereads int64 `json:"rereads"`
 	// CutLines counts the lines that were stored unfinished, although their rest may still come.
 	CutLines int64 `json:"cut_lines"`
+	// UnreadablePaths counts the files and directories that cannot be read. Their text is in no figure.
+	UnreadablePaths int `json:"unreadable_paths,omitempty"`
 	// Problems names paths that match nothing or cannot be read.
 	Problems []string `json:"problems,omitempty"`
 	// Sources has each file source's share of the figures.

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -25,14 +26,17 @@ func newDrainWait(s streams) *cobra.Command {
 			"terminal, the command shows its progress. It reports, but does not wait for, dead letters, parked " +
 			"records that keep failing, and unfinished lines. " +
 			"Exits with status 1 if --timeout expires or the daemon stops responding. Losses and " +
-			"dead letters do not change the exit status: use weir status --check=warn to detect them.",
-		Example: "  weir drain wait\n  weir drain wait --timeout 1h",
+			"dead letters change the exit status only with --strict.",
+		Example: "  weir drain wait\n  weir drain wait --strict --timeout 1h",
 	}
-	timeout := cmd.Flags().Duration("timeout", 0, "maximum time to wait; 0 waits forever")
+	var goal waitGoal
+	cmd.Flags().DurationVar(&goal.timeout, "timeout", 0, "maximum time to wait; 0 waits forever")
+	cmd.Flags().BoolVar(&goal.strict, "strict", false, "also wait for parked records and unfinished lines, and exit "+
+		"with status 1 for dead letters, losses or unreadable files")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
 		ctx, stop := command.UntilSignal(ctx)
 		defer stop()
-		result, err := awaitDelivery(ctx, c, *timeout, &progressLine{out: s.err, enabled: isTerminal(s.err)})
+		result, err := awaitDelivery(ctx, c, goal, &progressLine{out: s.err, enabled: isTerminal(s.err)})
 		if err == nil {
 			_, err = fmt.Fprintln(s.out, result)
 		}
@@ -41,8 +45,20 @@ func newDrainWait(s streams) *cobra.Command {
 	return cmd
 }
 
+// waitGoal says how long weir drain wait waits, and for what.
+type waitGoal struct {
+	timeout time.Duration
+	strict  bool
+}
+
+func (g waitGoal) isReached(st *admin.Status) bool {
+	mayStillArrive := queued(st).Parked > 0 || st.Files().UnfinishedLines > 0
+	return isIdle(st) && (!g.strict || !mayStillArrive)
+}
+
 // awaitDelivery polls the daemon until it has nothing more to deliver, and returns the line to print.
-func awaitDelivery(ctx context.Context, c *adminClient, timeout time.Duration, progress *progressLine) (string, error) {
+func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress *progressLine) (string, error) {
+	timeout := goal.timeout
 	defer progress.show("")
 	begun := time.Now()
 	_, _ = c.request(ctx, http.MethodPost, "/api/v1/files/scan", nil) // a daemon of an earlier release lacks the route
@@ -56,9 +72,11 @@ func awaitDelivery(ctx context.Context, c *adminClient, timeout time.Duration, p
 			// A daemon of an earlier release lacks the route. The wait then lasts as long as the linger.
 			_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
 		}
-		idle := isIdle(&st)
+		idle := goal.isReached(&st)
 		expired := timeout > 0 && time.Since(begun) > timeout
 		switch {
+		case idle && goal.strict && isIncomplete(&st), expired && !idle && isIdle(&st):
+			return "", errors.New(describeResult(&st))
 		case idle && (wasIdle || queued(&st).Parked == 0): // a parked record is retried just after the last delivery
 			return describeResult(&st), nil
 		case expired && len(st.MissingKeys) > 0:
@@ -105,6 +123,17 @@ func isIdle(st *admin.Status) bool {
 	hasBacklog := st.BacklogRecords > 0 || st.Files().Waiting() || len(st.MissingKeys) > 0
 	holdsParked := queued(st).Parked > 0 && slices.ContainsFunc(st.Conditions, isHeld)
 	return !hasBacklog && !holdsParked && !slices.ContainsFunc(st.Sinks, deliversLetters)
+}
+
+// isIncomplete reports whether an idle daemon has failed to deliver something. A pattern that matches no file is no
+// such failure.
+func isIncomplete(st *admin.Status) bool {
+	isLoss := func(c admin.Condition) bool {
+		return isLossOfRecords(c) || c.Name == "records_unknown" || c.Name == "followed_lines_lost"
+	}
+	isUnreadable := st.Quarantine.Unreadable > 0 || st.Files().UnreadablePaths > 0
+	isRefused := queued(st).Records > 0 || st.ItemsDiscarded() > 0
+	return isUnreadable || isRefused || slices.ContainsFunc(st.Conditions, isLoss)
 }
 
 // describeResult says what an idle daemon has not delivered.

@@ -23,6 +23,39 @@ func TestAWaitCoversTheLinesThatWereJustWritten(t *testing.T) {
 	}
 }
 
+func TestAStrictWaitFailsUnlessEverythingArrived(t *testing.T) {
+	logs := t.TempDir()
+	pickyDaemon(t, "[source.file]\npaths = ['"+logs+"/*.log']", "ndjson", "one\n")
+	wantFailure := func(want string, flags ...string) {
+		t.Helper()
+		var out strings.Builder
+		status := Main(append([]string{"drain", "wait", "--strict"}, flags...), nil, &out, &out)
+		if status != 1 || !strings.Contains(out.String(), want) {
+			t.Errorf("got the status %d and %q, want 1 and %q", status, out.String(), want)
+		}
+	}
+	output(t, "drain", "wait", "--strict") // although the pattern matches nothing
+
+	file, err := os.Create(filepath.Join(logs, "app.log"))
+	must(t, err)
+	defer file.Close()
+	_, err = file.WriteString("tw")
+	must(t, err)
+	wantFailure("1 unfinished line", "--timeout", "1ms")
+	_, err = file.WriteString("o\n")
+	must(t, err)
+	output(t, "drain", "wait", "--strict")
+
+	if private := filepath.Join(logs, "private.log"); os.Geteuid() != 0 { // root reads any file
+		must(t, os.WriteFile(private, []byte("three\n"), 0))
+		wantFailure("6 B of unread text")
+		must(t, os.Chmod(private, 0o600))
+	}
+	pushLines(t, "bad\n")
+	output(t, "drain", "wait")
+	wantFailure("everything is delivered, except 1", "--timeout", "1ms")
+}
+
 // terminal calls shown with each write.
 type terminal func(shown string)
 
@@ -40,7 +73,7 @@ func TestAWaitShowsItsProgressAndErasesIt(t *testing.T) {
 		screen += shown
 		output(t, "drain", "resume")
 	})}
-	_, err := awaitDelivery(t.Context(), newAdminClient("weir-data/admin.sock"), time.Minute, line)
+	_, err := awaitDelivery(t.Context(), newAdminClient("weir-data/admin.sock"), waitGoal{timeout: time.Minute}, line)
 	must(t, err)
 	if !strings.Contains(screen, "waiting for 1 record") || !strings.HasSuffix(screen, "\r\x1b[K") {
 		t.Errorf("the terminal got %q", screen)

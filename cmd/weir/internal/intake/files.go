@@ -144,6 +144,7 @@ func (i *Intake) fileStatus() *admin.FileSource {
 	sum.WaitingBytes = s.WaitingBytes
 	sum.DeletedBytes = s.DeletedBytes
 	sum.UnfinishedLines = s.UnfinishedLines
+	sum.UnreadablePaths = s.Unreadable
 	sum.Starting = !s.Scanned
 	if s.Losses > 0 {
 		sum.LastLoss = s.LastLoss.String()
