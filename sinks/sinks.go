@@ -80,6 +80,9 @@ type Abilities struct {
 	UnmatchedFields func(minRecords int) []string
 	// Backlog, unless it is nil, is told about once a second how many records wait for the sink. It must not block.
 	Backlog func(records uint64)
+	// Check, unless it is nil, returns why the sink would reject a record by itself, or "". It contacts no server.
+	// It is not safe for concurrent use, and afterwards the sink can only be checked or closed.
+	Check func(ctx context.Context, shard int, r *record.Record) string
 }
 
 // Stream is the records that an endpoint treats alike, such as one signal of one tenant. A hold, a backoff

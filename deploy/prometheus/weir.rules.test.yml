@@ -218,6 +218,23 @@ tests:
             exp_annotations:
               summary: sink search on a has lost records that expired
               description: They were older than drain.max_age. Restore the endpoint. Then run weir acknowledge.
+  - name: retention is short after files were removed while weir was stopped
+    interval: 1m
+    input_series:
+      - series: 'weir_retention_seconds{instance="a"}'
+        values: "3600x10"
+      - series: 'weir_retention_reach_seconds{instance="a"}'
+        values: "84x10"
+      - series: 'weir_retention_gaps{instance="a"}'
+        values: "1x10"
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: WeirRetentionShort
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: a replay on a reaches back only 1m 24s
+              description: Retained records were deleted early. weir status says whether for space, or by another program.
   - name: retention is short only after a loss, and not while it is still filling
     interval: 1m
     input_series:

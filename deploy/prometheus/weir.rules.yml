@@ -265,7 +265,7 @@ groups:
       - alert: WeirRetentionShort
         expr: >-
           weir_retention_reach_seconds < weir_retention_seconds
-          and sum without (reason) (increase(weir_retained_lost_bytes_total[1d])) > 0
+          and (sum without (reason) (increase(weir_retained_lost_bytes_total[1d])) > 0 or weir_retention_gaps > 0)
         for: 5m
         labels:
           severity: warning

@@ -243,7 +243,7 @@ func (a *attempt) fillHeaders(header http.Header, r *field.Record) error {
 // fill is r.Fill, except that the sample record may lack a field.
 func (a *attempt) fill(t field.Template, r *field.Record, escape func(string) (string, error)) (string, error) {
 	value, err := r.Fill(t, escape)
-	if err != nil && a.dry {
+	if err != nil && a.sample {
 		return t.With(sampleValue), nil
 	}
 	return value, err

@@ -29,7 +29,7 @@ func (o Options) Sample() (string, error) {
 	records := s.cfg.samples()
 	sent := new(captureTransport)
 	batch := sinks.Batch{Records: records, Key: record.BatchKey(records)}
-	a := &attempt{Attempt: s.client.BeginDry(sent), sink: s, batch: batch, dry: true}
+	a := &attempt{Attempt: s.client.BeginDry(sent), sink: s, batch: batch, dry: true, sample: true}
 	defer a.Release()
 	out := a.send(context.Background())
 	if sent.request == nil && jsonPath.MatchString(o.Record) { // real records may have values of other types

@@ -129,7 +129,8 @@ type attempt struct {
 	signer   *signing.Signer // nil if requests are not signed
 	reserve  storedhttp.Reserve
 
-	dry bool // nothing reaches the server
+	dry    bool // nothing reaches the server
+	sample bool // the records are made up
 	// lookupFailure is set once a lookup has found the server unavailable. Further lookups are skipped.
 	lookupFailure sinks.Outcome
 }

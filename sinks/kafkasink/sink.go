@@ -19,6 +19,7 @@ import (
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -93,8 +94,20 @@ func (s *Sink) Close() error {
 func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true,
-		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched,
+		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
 	}
+}
+
+// check implements sinks.Abilities.Check.
+func (s *Sink) check(_ context.Context, shard int, r *record.Record) string {
+	if s.isTooLarge(s.recordsOf(sinks.Batch{Shard: shard, Records: []record.Record{*r}})[0]) {
+		return errTooLarge.Error()
+	}
+	return ""
+}
+
+func (s *Sink) isTooLarge(r *kgo.Record) bool {
+	return len(r.Key)+len(r.Value)+maxOverheadBytes > s.opts.BatchMaxBytes
 }
 
 // Deliver produces the records of b and waits for their acks. See sinks.Sink.
@@ -191,7 +204,7 @@ func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer,
 			a.set(i, err)
 			continue
 		}
-		if len(r.Key)+len(r.Value)+maxOverheadBytes > s.opts.BatchMaxBytes {
+		if s.isTooLarge(r) {
 			a.set(i, errTooLarge)
 			continue
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Built reports whether this build includes the sink.
@@ -154,8 +155,13 @@ func (s *Sink) Close() error {
 func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true,
-		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched,
+		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
 	}
+}
+
+// check implements sinks.Abilities.Check. The other rules depend on the table.
+func (s *Sink) check(_ context.Context, _ int, r *record.Record) string {
+	return s.opts.checkPayload(r.Payload)
 }
 
 // Deliver inserts the records of b with one statement. See sinks.Sink.

@@ -144,3 +144,12 @@ func describesHop(name string) bool {
 		return name == known || strings.HasSuffix(known, "-") && strings.HasPrefix(name, known)
 	})
 }
+
+// check implements sinks.Abilities.Check.
+func (s *Sink) check(ctx context.Context, _ int, r *record.Record) string {
+	opened := *r
+	if _, _, err := s.decode(ctx, &opened); err != nil {
+		return err.Error()
+	}
+	return ""
+}

@@ -112,6 +112,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		UnmatchedFields:  s.fields.Unmatched,
 		TakesRequests:    true,
 		PerSender:        true,
+		Check:            s.check,
 	}
 }
 

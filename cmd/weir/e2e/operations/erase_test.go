@@ -10,10 +10,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
 // filesWith searches the bytes of the data directory.
@@ -117,4 +119,70 @@ func TestErasureNamesWhatItCannotDelete(t *testing.T) {
 	s.must(os.MkdirAll(s.path("data/quarantine"), 0o700))
 	weirtest.WriteFile(t, s.path("data/quarantine/damage.bytes"), "secret")
 	s.expect(false, "erase --yes", "incomplete", "weir quarantine list")
+}
+
+func TestErasureNamesTheLettersOfARemovedSink(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"a": nil, "b": nil})
+	s.start()
+	id := strings.Fields(s.track("bad secret"))[2]
+	s.push("socket", "good", 5, 10)
+	s.run("drain wait")
+	s.run("deadletter drop --yes --sink-name a " + id)
+	s.stop()
+	delete(s.sinks, "b")
+	s.write()
+	s.expect(false, "deadletter drop --yes "+id, "pass --sink-name b")
+	s.sinks["b"] = nil
+	s.start()
+	s.until("the dead letter", func(st admin.Status) bool { return st.DeadLetters.Final == 1 })
+	delete(s.sinks, "b")
+	s.restart()
+	s.expect(false, "deadletter drop --yes "+id, "pass --sink-name b")
+	s.run("erase --yes", "kept 1 dead letter of the removed sink b", "--sink-name b")
+	s.run("deadletter drop --yes --sink-name b " + id)
+	s.run("erase --yes")
+	if left := s.filesWith("secret"); len(left) > 0 {
+		t.Errorf("the record is still in %q", left)
+	}
+}
+
+func TestErasureNamesDirectoriesThatTheDaemonHasNotOpened(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"default": nil})
+	s.start()
+	for _, name := range []string{"deadletter.old", "deadletter copy", "weir-replay-1"} {
+		s.must(os.Mkdir(s.path("data/"+name), 0o700))
+		s.expect(false, "erase --yes", "incomplete", name)
+		s.must(os.Remove(s.path("data/" + name)))
+	}
+}
+
+func TestErasureRefusesWhileAReplayRuns(t *testing.T) {
+	t.Parallel()
+	s := newRetainingSite(t, map[string][]string{"default": nil})
+	s.start()
+	s.push("socket", "secret", 100, 5000) // more than a pipe holds
+	s.run("drain wait")
+
+	// This replay never reports to the daemon, and stays blocked on its output.
+	printing := s.Command("replay", "--since", "all", "--stdout")
+	out, err := printing.StdoutPipe()
+	s.must(err)
+	s.must(printing.Start())
+	defer out.Close()
+	_, err = out.Read(make([]byte, 1))
+	s.must(err)
+	s.expect(false, "erase --yes", "nothing was erased", "a replay is running")
+	s.must(printing.Process.Kill())
+	_ = printing.Wait() // it was killed
+
+	s.answer("default", 503)
+	sending := launchtest.Start(t, s.Command("replay", "--since", "all", "--timeout", "1h"))
+	s.until("the replay", func(st admin.Status) bool { return len(st.Replays) == 1 })
+	s.restart()
+	s.expect(false, "erase --yes", "a replay is running")
+	sending.Signal(syscall.SIGTERM)
+	sending.AwaitExit()
+	s.run("erase --yes", "erased every")
 }

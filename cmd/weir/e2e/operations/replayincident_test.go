@@ -5,10 +5,13 @@ package operations
 import (
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -61,9 +64,125 @@ func TestReplaySkipsASourceWithoutARoute(t *testing.T) {
 			s.run(replay+" --stdout", "printed 2 records")
 			s.run(replay, "replayed 2 records", "skipping 3 records of source n1", "--include-unrouted=n1")
 			s.wantAccepted(c.sink, before+2)
-			s.run(replay+" --include-unrouted=other", "replayed 2 records")
+			s.expect(false, replay+" --include-unrouted=other", `no such source: "other"`, "n1")
 			s.run(replay+" --include-unrouted=n1", "replayed 5 records")
 			s.run(replay+" --include-unrouted", "replayed 5 records")
+		})
+	}
+}
+
+func TestReplaySkipsWhatTheSinkGainedLater(t *testing.T) {
+	for name, c := range map[string]struct {
+		after     map[string][]string
+		restarted bool
+		sink      string
+		want      []string
+	}{
+		"a larger source": {
+			map[string][]string{"a": {"socket", "n2"}, "b": {"n1"}}, true, "a",
+			[]string{"replayed 5 records", "skipping 9 records of source n2", "cannot know whether 5 records"},
+		},
+		"a smaller source": {
+			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}}, true, "a",
+			[]string{"replayed 5 records", "skipping 3 records of source n1", "--include-unrouted=n1"},
+		},
+		"the daemon has the former routes": {
+			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}}, false, "a",
+			[]string{"replayed 5 records", "skipping 3 records of source n1"},
+		},
+		"it only lost a source": {
+			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}}, true, "b",
+			[]string{"replayed 9 records", "cannot know whether 9 records of source n2"},
+		},
+		"a new sink": {
+			map[string][]string{"a": {"socket"}, "b": {"n1", "n2"}, "c": nil}, true, "c",
+			[]string{"replayed 17 records", "cannot know whether 9 records of source n2"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newRetainingSite(t, map[string][]string{"a": {"socket"}, "b": {"n1", "n2"}})
+			s.http = false
+			s.file = false
+			s.named = []string{"n1", "n2"}
+			s.start()
+			s.push("socket", "good", 5, 10)
+			s.push("n1", "good", 3, 10)
+			s.push("n2", "good", 9, 10)
+			s.run("drain wait")
+			if out := s.run("replay --since all --dry-run --sink a"); strings.Contains(out, "had a route") {
+				t.Errorf("no route has changed:\n%s", out)
+			}
+			s.sinks = c.after
+			s.write()
+			if c.restarted {
+				s.restart()
+				s.restart() // the proof must last
+			}
+			s.run("replay --since all --sink "+c.sink, c.want...)
+			if out := s.run("replay --since all --include-unrouted --sink " + c.sink); strings.Contains(out, "skipping") {
+				t.Errorf("the flag has no effect:\n%s", out)
+			}
+		})
+	}
+}
+
+func TestADryRunFindsTheRecordsThatWeirRejects(t *testing.T) {
+	t.Parallel()
+	s := newRetainingSite(t, map[string][]string{"default": nil})
+	s.start()
+	push := s.Command("push")
+	push.Stdin = strings.NewReader("{\"order\":1}\nnot\rJSON\n")
+	s.must(push.Run())
+	s.run("drain wait")
+	var requests atomic.Int64
+	endpoint := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
+	defer endpoint.Close()
+	for kind, settings := range map[string]string{
+		"http":     fmt.Sprintf("url = '%s/{.order}'", endpoint.URL),
+		"file":     fmt.Sprintf("path = %q\nformat = 'lines'", s.path("lines")),
+		"postgres": fmt.Sprintf("url = 'postgres://weir@%s/weir'\npayload_type = 'jsonb'", endpoint.Listener.Addr()),
+	} {
+		weirtest.WriteFile(t, s.path("to.toml"), fmt.Sprintf("[sink]\ntype = '%s'\n[sink.%[1]s]\n%s\n", kind, settings))
+		replay := "replay --since all --to " + s.path("to.toml")
+		before := requests.Load()
+		dry := s.expect(false, replay+" --dry-run", "would replay 1 record", "would reject 1 record")
+		if requests.Load() != before {
+			t.Errorf("%s: the dry run has sent a request", kind)
+		}
+		if kind != "postgres" { // that needs a server
+			_, cause, _ := strings.Cut(dry, "would reject sha256:")
+			s.expect(false, replay, "replayed 1 record", strings.TrimSpace(cause))
+		}
+	}
+}
+
+func TestRetainedFilesThatWentDuringAStopAreReported(t *testing.T) {
+	for name, removed := range map[string][]int{"none": nil, "oldest": {1}, "middle": {2}, "newest two": {2, 3}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newRetainingSite(t, map[string][]string{"default": nil})
+			s.start()
+			for range 3 {
+				s.push("socket", "good", 1, 10)
+				s.run("drain wait")
+				s.run("segment seal")
+			}
+			s.until("the horizon and three segments", func(admin.Status) bool { return len(s.retainedFiles()) == 4 })
+			s.stop()
+			files := s.retainedFiles()
+			for _, i := range removed {
+				s.must(os.Remove(files[i]))
+			}
+			s.start()
+			if removed == nil {
+				if gaps := s.look().Retention.Gaps; gaps != 0 {
+					t.Errorf("%d gaps", gaps)
+				}
+				return
+			}
+			s.run("status", "1 gap found at startup")
+			s.AwaitText(s.Log, func(log string) bool { return strings.Contains(log, "retained segments are missing") })
 		})
 	}
 }
@@ -105,6 +224,8 @@ func TestReplaySaysWhenSinceMayBeTooLate(t *testing.T) {
 	s.track("waiting at the backup")
 	s.run("drain wait")
 	s.run("replay --since now", "replayed 0 records", "earlier records were still waiting", "the safe start is --since=")
+	s.expect(false, "replay --since all --resume 7:1.1-1.2", "no such shard")
+	s.expect(false, "replay --since all --resume 0:900.1-900.2", "no such shard or segment")
 	if out := s.run("replay --since 1h"); strings.Contains(out, "safe start") {
 		t.Errorf("no record is older than the range:\n%s", out)
 	}

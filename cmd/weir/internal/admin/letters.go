@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -44,9 +45,11 @@ const PreviewDrop = "preview-drop"
 
 // ChangeLetters requeues or drops the selected letters, depending on verb.
 func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, change LetterChange) LetterResult {
+	var leftOut []LetterStore
 	if change.Sink != "" {
 		stores = slices.DeleteFunc(slices.Clone(stores), func(s LetterStore) bool { return s.Sink != change.Sink })
 	} else {
+		leftOut = slices.DeleteFunc(slices.Clone(stores), func(s LetterStore) bool { return !s.Removed })
 		stores = configured(stores)
 	}
 	if len(stores) == 0 {
@@ -57,7 +60,7 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 	ids := make([][]record.ID, len(stores))
 	for _, text := range change.IDs {
 		if err := findIn(stores, text, ids); err != nil {
-			errs = append(errs, err)
+			errs = append(errs, pointToRemoved(err, leftOut, text))
 		}
 	}
 	for i, s := range stores {
@@ -134,6 +137,20 @@ func (s LetterStore) announceDrop(ids []record.ID) error {
 		}
 	}
 	return s.Dropping(letters)
+}
+
+// pointToRemoved replaces the error of findIn if a removed sink has the letter.
+func pointToRemoved(err error, removed []LetterStore, text string) error {
+	if !errors.Is(err, deadletter.ErrNotFound) {
+		return err
+	}
+	for _, s := range removed {
+		if _, missing := s.Find(text); missing == nil {
+			return fmt.Errorf("%w among the configured sinks, but the removed sink %s has it: pass --sink-name %[2]s",
+				err, s.Sink)
+		}
+	}
+	return err
 }
 
 // findIn looks up the id prefix text in each store, and appends a match in stores[i] to ids[i].

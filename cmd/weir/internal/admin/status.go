@@ -72,6 +72,8 @@ type Retention struct {
 	// was needed, and those that another program removed.
 	EvictedBytes uint64 `json:"evicted_bytes,omitempty"`
 	MissingBytes uint64 `json:"missing_bytes,omitempty"`
+	// Gaps counts the runs of segments that were already missing at startup, until their records would have expired.
+	Gaps int `json:"gaps,omitempty"`
 }
 
 // AvailableBytes returns the free space in the file system, plus the space that retained records give up on demand.

@@ -24,7 +24,7 @@ func newErase(s streams) *cobra.Command {
 			"segments, files that are kept for reuse, and old files of the dead-letter queue. Those records can no " +
 			"longer be replayed. Records that are waiting, parked or dead are kept. The daemon must be running, and " +
 			"keeps accepting records. Without --yes, the command only reports what it would delete. Exits with " +
-			"status 1 if a file that may hold such a record is left.",
+			"status 1 if a replay is running, or if a file that may hold such a record is left.",
 		Example: "  weir erase\n  weir erase --yes\n  weir erase --until 2026-12-29T14:00:06Z --yes",
 	}
 	yes := cmd.Flags().Bool("yes", false, "confirm the deletion, which cannot be undone")
@@ -64,8 +64,16 @@ func newErase(s streams) *cobra.Command {
 					sink.Name)
 			}
 		}
-		if after, err := c.status(ctx); err == nil && after.DeadLetters.Records > 0 {
+		after, err := c.status(ctx)
+		if err != nil {
+			return fmt.Errorf("find out which dead letters were kept: %w", err)
+		}
+		if after.DeadLetters.Records > 0 {
 			fmt.Fprintf(s.out, "kept %s; to erase one, drop it and run weir erase again\n", after.DeadLetters.Describe())
+		}
+		for _, removed := range after.RemovedSinks {
+			fmt.Fprintf(s.out, "kept %s of the removed sink %s; to erase one, run weir deadletter drop --sink-name %[2]s "+
+				"--yes ID, and weir erase again\n", removed.DeadLetters.Describe(), removed.Name)
 		}
 		return nil
 	})

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -143,6 +144,25 @@ func changeOnDisk(ctx context.Context, cfg config.Config, verb string, change ad
 	if err != nil {
 		return admin.LetterResult{}, err
 	}
+	if change.Sink == "" && len(change.IDs) > 0 {
+		l.addRemoved(cfg)
+	}
 	res := admin.ChangeLetters(ctx, l.stores, verb, change)
 	return res, l.close()
+}
+
+// addRemoved opens the queues of the sinks that are no longer configured, for reading. They only improve an error
+// message, so it skips those that it cannot open.
+func (l *letters) addRemoved(cfg config.Config) {
+	entries, _ := os.ReadDir(cfg.WAB.Dir)
+	for _, e := range entries {
+		name, ok := config.ParseDeadLetterDir(e.Name())
+		if !ok || cfg.HasSink(name) {
+			continue
+		}
+		if removed, err := openLetters(cfg, name, true); err == nil {
+			l.stores = append(l.stores, admin.LetterStore{Sink: name, Store: removed.stores[0].Store, Removed: true})
+			l.dirs = append(l.dirs, removed.dirs...)
+		}
+	}
 }

@@ -17,18 +17,18 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storage/userdir"
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
 const (
 	// sinceAll is the value of --since for every record that is still on the disk.
 	sinceAll = "all"
-	// allSources is the value of a bare --include-unrouted. No source can have that name.
-	allSources = "*"
 	// The defaults of replay.Delivery.
 	replayTimeout        = time.Minute
 	replayRefusalTimeout = 10 * time.Second
@@ -70,12 +70,12 @@ func newReplay(s streams) *cobra.Command {
 	flags.StringVar(&f.sink, "sink", "", "name of the sink, if there are several")
 	flags.StringVar(&f.to, "to", "", "send to the sink of this configuration file instead; implies --include-undelivered")
 	flags.BoolVar(&f.stdout, "stdout", false, "print JSON lines instead of sending; implies --include-undelivered")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "check the sink's settings, count the records, and send nothing")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "check the sink's settings and the records, and send nothing")
 	flags.BoolVar(&f.undelivered, "include-undelivered", false,
 		"also send the records that are waiting, dead-lettered or given up")
-	flags.StringSliceVar(&f.unrouted, "include-unrouted", nil, "also send the records whose source no longer has a "+
-		"route, or with =SOURCE only those of that former source")
-	flags.Lookup("include-unrouted").NoOptDefVal = allSources
+	flags.StringSliceVar(&f.unrouted, "include-unrouted", nil, "also send the records that are skipped because "+
+		"the routes have changed, or with =SOURCE only those of that source")
+	flags.Lookup("include-unrouted").NoOptDefVal = replay.AllSources
 	flags.IntVar(&f.rate, "rate", 0, "most records to send per second (default: drain.rate_limit)")
 	flags.Float64Var(&f.requestRate, "request-rate", 0,
 		"most requests to send per second, such as 5 or 0.5 (default: drain.request_rate_limit)")
@@ -179,6 +179,11 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 		return askForConfig(cmd, err)
 	}
 	defer dir.Close() // read-only
+	unlock, err := inventory.LockForReplay(cfg.WAB.Dir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	o.Data = dir
 	o.Path = cfg.WAB.Dir
 	o.Hostname = cfg.Hostname
@@ -188,7 +193,8 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if to.sink != nil && f.to == "" {
 		o.Sink = to.sink.Name
 	}
-	o.Routing = to.routing(f.unrouted)
+	o.Routing = to.routing()
+	o.Included = f.unrouted
 	o.OnlyDelivered = !f.undelivered && !f.stdout && f.to == ""
 	if o.OnlyDelivered {
 		if err := storeCursors(ctx, cfg); err != nil {
@@ -202,6 +208,9 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	}
 	if ctx.Err() != nil {
 		return errors.New("interrupted before anything was sent: run the same command again")
+	}
+	if errors.Is(err, replay.ErrNoSuchSource) {
+		return command.Usage(fmt.Errorf("--include-unrouted: %w", err))
 	}
 	if err != nil {
 		return err
@@ -225,16 +234,19 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if !f.dryRun && len(plan.Missing) == 0 { // what is missing may come back, and is not in the new remainder
 		removeResume(f.resume)
 	}
-	return f.printResult(s, plan, result, o, next)
+	return f.printResult(s, plan, result, o, earlier, next)
 }
 
 func (f *replayFlags) execute(ctx context.Context, s streams, socket string, plan *replay.Plan, to destination,
 	progress func(replay.Progress),
 ) (replay.Result, error) {
 	if f.dryRun && !f.stdout {
-		if err := errors.Join(to.check(), plan.CheckDelivery()); err != nil {
+		sink, err := to.openDry()
+		if err != nil {
 			return replay.Result{}, err
 		}
+		defer sink.Close() // nothing was sent
+		return plan.Check(ctx, sinks.AbilitiesOf(sink), progress)
 	}
 	if f.dryRun {
 		return plan.Count(ctx, progress), nil

@@ -43,14 +43,20 @@ func (f *replayFlags) printPlan(w io.Writer, plan *replay.Plan, to destination, 
 	if len(plan.Missing) > 0 {
 		fmt.Fprintln(w, "warning: a part of the range is not available; continuing with the rest")
 	}
-	if plan.Rerouted {
-		fmt.Fprintln(w, "note: the sink's routes have changed since some of the records were delivered, and the "+
-			"replay follows the current routes")
-	}
 	for _, source := range slices.Sorted(maps.Keys(plan.Unrouted)) {
 		fmt.Fprintf(w, "skipping %s of source %s: the route that they were stored with no longer exists. If they are "+
 			"for this sink, pass --include-unrouted=%s\n", units.Count(plan.Unrouted[source], "record"),
 			sinks.CleanReason(source), shellWord(sinks.CleanReason(source)))
+	}
+	for _, route := range slices.Sorted(maps.Keys(plan.Gained)) {
+		fmt.Fprintf(w, "skipping %s of source %s: the sink's routes select records that the daemon did not route to "+
+			"it, and nothing shows that these were its own. If they are for this sink, pass --include-unrouted=%s\n",
+			units.Count(plan.Gained[route], "record"), sinks.CleanReason(route), shellWord(sinks.CleanReason(route)))
+	}
+	for _, route := range slices.Sorted(maps.Keys(plan.Unproven)) {
+		fmt.Fprintf(w, "warning: weir cannot know whether %s of source %s had a route to this sink, which was added "+
+			"or had its routes changed later. The replay includes them, because the current routes select them\n",
+			units.Count(plan.Unproven[route], "record"), sinks.CleanReason(route))
 	}
 	if o.Resume == nil {
 		printUnfinished(w, o.Path)
@@ -79,7 +85,9 @@ func printEarlier(w io.Writer, e *replay.Earlier) {
 }
 
 // printResult returns an error unless the whole range was replayed. next is the command that continues.
-func (f *replayFlags) printResult(s streams, plan *replay.Plan, r replay.Result, o replay.Options, next string) error {
+func (f *replayFlags) printResult(s streams, plan *replay.Plan, r replay.Result, o replay.Options,
+	earlier *replay.Earlier, next string,
+) error {
 	records := units.Count(r.Records, "record")
 	switch {
 	case f.dryRun:
@@ -92,8 +100,16 @@ func (f *replayFlags) printResult(s streams, plan *replay.Plan, r replay.Result,
 	printUndelivered(s.err, plan.Undelivered)
 	problems := slices.Concat(plan.Missing, r.Problems)
 	if len(problems) == 0 && len(r.Remainder) == 0 {
-		rangeIsEmpty := r.Records == 0 && len(plan.Unrouted) == 0 && plan.Undelivered == replay.Undelivered{}
-		if rangeIsEmpty && !o.Since.IsZero() {
+		rangeIsEmpty := r.Records == 0 && len(plan.Unrouted)+len(plan.Gained) == 0 &&
+			plan.Undelivered == replay.Undelivered{}
+		switch {
+		case !rangeIsEmpty:
+		case o.Resume != nil:
+			fmt.Fprintln(s.err, "warning: no record matches --resume. Use the whole command that weir replay printed")
+		case earlier != nil && earlier.Cause == history.InBacklog:
+			fmt.Fprintln(s.err, "warning: no record was stored in the range, but earlier ones were still waiting at "+
+				"its start. To replay those, use the safe start above")
+		case !o.Since.IsZero():
 			fmt.Fprintln(s.err, "warning: no record matches. Check the dates and the time zone; "+
 				"weir status shows how far back a replay reaches")
 		}
@@ -232,6 +248,9 @@ func describeRetention(r *admin.Retention, now time.Time) string {
 	}
 	if r.MissingBytes > 0 {
 		lost += "; " + units.RoundSize(int64(r.MissingBytes)) + " removed by another program"
+	}
+	if r.Gaps > 0 {
+		lost += "; " + units.Count(r.Gaps, "gap") + " found at startup"
 	}
 	if r.Since == nil {
 		return "no records; retention " + period + lost

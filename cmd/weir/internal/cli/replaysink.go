@@ -1,13 +1,14 @@
 package cli
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -76,21 +78,16 @@ func chooseSink(all []*config.Sink, name string) (*config.Sink, error) {
 	return nil, fmt.Errorf("--sink: there is no sink named %q; the configuration has %s", name, strings.Join(names, ", "))
 }
 
-// routing returns replay.Options.Routing. included is the value of --include-unrouted.
-func (d destination) routing(included []string) func(config.Route) config.Routing {
+// routing returns replay.Options.Routing.
+func (d destination) routing() func(config.Route) config.Routing {
 	if d.sink == nil {
 		return nil
 	}
 	return func(r config.Route) config.Routing {
-		routing := config.Unrouted
 		if d.foreign || d.config.HasSource(r.Source) {
-			routing = d.config.RoutingOf(d.sink, r)
+			return d.config.RoutingOf(d.sink, r)
 		}
-		isIncluded := slices.Contains(included, allSources) || slices.Contains(included, r.Source)
-		if routing == config.Unrouted && isIncluded {
-			return config.Routed
-		}
-		return routing
+		return config.Unrouted
 	}
 }
 
@@ -107,19 +104,30 @@ func (d destination) open() (sinks.Sink, error) {
 	return sink, d.explain(err)
 }
 
-// check returns the error that open would, and changes nothing.
-func (d destination) check() error {
-	if d.sink.Type == "file" {
-		if err := checkOutputFile(d.sink.Target()); err != nil {
-			return d.explain(fmt.Errorf("sink.file.path: %w", err))
+// openDry is like open, but changes nothing. The result is only good for its abilities.
+func (d destination) openDry() (sinks.Sink, error) {
+	if d.sink.Type != "file" {
+		return d.open() // these sinks connect at their first delivery
+	}
+	if err := checkOutputFile(d.sink.Target()); err != nil {
+		return nil, d.explain(fmt.Errorf("sink.file.path: %w", err))
+	}
+	if d.sink.WritesLines() {
+		return dryLineFile{}, nil
+	}
+	return sinks.Discard{}, nil
+}
+
+// dryLineFile stands in for a file sink with the format lines, which cannot be opened without creating its file.
+type dryLineFile struct{ sinks.Discard }
+
+func (dryLineFile) Abilities() sinks.Abilities {
+	return sinks.Abilities{Check: func(_ context.Context, _ int, r *record.Record) string {
+		if bytes.ContainsAny(r.Payload, "\r\n") {
+			return "the record contains a line feed or carriage return, which format lines does not allow"
 		}
-		return nil
-	}
-	sink, err := d.open() // the other sinks connect at their first delivery
-	if err != nil {
-		return err
-	}
-	return sink.Close()
+		return ""
+	}}
 }
 
 func (d destination) explain(err error) error {

@@ -232,6 +232,12 @@ func (s *Sink) OpenForReplay() (sinks.Sink, error) {
 	return s.Open()
 }
 
+// WritesLines reports whether s is a file sink that writes each payload as a line.
+func (s *Sink) WritesLines() bool {
+	o, ok := s.byType[s.Type].Options.(*filesink.Options)
+	return ok && o.Format == filesink.FormatLines
+}
+
 // Target returns where records go, without secrets.
 func (s *Sink) Target() string { return s.byType[s.Type].Target() }
 

@@ -197,6 +197,7 @@ func (d *Daemon) open(cfg config.Config) error {
 		return err
 	}
 	d.keepRetainedRecords(&cfg)
+	d.findRetentionGaps(&cfg)
 	former := storedCursors(cfg.WAB.Dir)
 	deletes := d.predictDeletion(&cfg)
 	if d.wab, err = wab.Open(cfg.WAB.Dir, d.wabOptions(cfg)); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/quarantine"
 )
@@ -23,6 +24,11 @@ const eraseRetryInterval = 100 * time.Millisecond
 func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration) error {
 	d.erasing.Lock()
 	defer d.erasing.Unlock()
+	unlock, err := inventory.LockForErasure(d.config().WAB.Dir)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	var left []error
 	if err := d.eraseLog(ctx, until, wait); errors.Is(err, context.DeadlineExceeded) {
 		left = append(left, fmt.Errorf("the log keeps the segments with records that a sink has yet to get, after "+
@@ -35,13 +41,33 @@ func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration)
 	for _, store := range d.letters() {
 		left = append(left, d.eraseLetters(ctx, store, wait))
 	}
+	left = append(left, d.findUnmanaged())
 	if kept, _ := d.data.ReadDir(quarantine.Dir); len(kept) > 0 {
 		left = append(left, fmt.Errorf("%s/ has copies of damaged or unreadable data, which may hold any record: see "+
 			"weir quarantine list, and delete the files that you no longer need", quarantine.Dir))
 	}
-	err := errors.Join(left...)
+	err = errors.Join(left...)
 	d.unlimited.Warn("an operator erased delivered and dropped records", "until", describeUntil(until),
 		"complete", err == nil)
+	return err
+}
+
+// findUnmanaged names the directories with records that the daemon does not have open.
+func (d *Daemon) findUnmanaged() error {
+	entries, err := d.data.ReadDir(".")
+	for _, e := range entries {
+		sink, isQueue := config.ParseDeadLetterDir(e.Name)
+		isOpen := slices.ContainsFunc(d.letters(), func(s admin.LetterStore) bool { return s.Sink == sink })
+		switch {
+		case isQueue && isOpen:
+		case strings.HasPrefix(e.Name, config.DeadLetterDir(config.DefaultName)) && e.Mode.IsDir():
+			err = errors.Join(err, fmt.Errorf("%q may hold dead letters, but weir has not opened it: delete it, or "+
+				"fix the error that the log output shows at startup, and restart weir", e.Name+"/"))
+		case strings.HasPrefix(e.Name, inventory.ReplayDirPrefix) && e.Mode.IsDir():
+			err = errors.Join(err, fmt.Errorf("%q may hold the rejected records of a replay that was killed: "+
+				"delete it", e.Name+"/"))
+		}
+	}
 	return err
 }
 

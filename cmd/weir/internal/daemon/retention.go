@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -59,7 +60,32 @@ func (d *Daemon) logDeletion(deletes string) {
 }
 
 // retainedLoss has the counters of admin.Retention.
-type retainedLoss struct{ evicted, missing atomic.Uint64 }
+type retainedLoss struct {
+	evicted, missing atomic.Uint64
+	gaps             []inventory.Gap // found at startup
+}
+
+// findRetentionGaps notices the retained segments that went while weir was stopped. Call it before the log is opened.
+func (d *Daemon) findRetentionGaps(cfg *config.Config) {
+	dir, err := userdir.OpenPrivate(cfg.WAB.Dir)
+	if err != nil {
+		return // the log reports it
+	}
+	defer dir.Close()                                                 // read only
+	d.retainedLoss.gaps, _ = inventory.RetentionGaps(dir, time.Now()) // the same
+	if gaps := d.retainedLoss.gapsWithin(d.retention(cfg)); len(gaps) > 0 {
+		last := gaps[len(gaps)-1]
+		d.unlimited.Warn("retained segments are missing, so no replay can send their records; unless they are in the "+
+			"quarantine, exclude the data directory from cleanup jobs", "gaps", len(gaps), "shard", last.Shard,
+			"segment", last.Segment, "stored_before", last.Before.Format(time.RFC3339))
+	}
+}
+
+// gapsWithin returns the gaps whose records may be younger than period.
+func (l *retainedLoss) gapsWithin(period time.Duration) []inventory.Gap {
+	hasExpired := func(g inventory.Gap) bool { return period == 0 || time.Since(g.Before) >= period }
+	return slices.DeleteFunc(slices.Clone(l.gaps), hasExpired)
+}
 
 // noteRetainedLost implements wab.Observer.RetainedLost.
 func (d *Daemon) noteRetainedLost(_ int, address string, bytes int64, missing bool) {

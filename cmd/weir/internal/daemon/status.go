@@ -42,6 +42,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.Retention = &admin.Retention{
 			Seconds: period.Seconds(), Bytes: bytes, Since: timeOrNil(since),
 			EvictedBytes: d.retainedLoss.evicted.Load(), MissingBytes: d.retainedLoss.missing.Load(),
+			Gaps: len(d.retainedLoss.gapsWithin(period)),
 		}
 	}
 	// Both stay 0 if the file system does not report them.

@@ -69,6 +69,7 @@ var series = []seriesDef{
 	{"weir_used_bytes", "Total size of the segments on disk.", nil},
 	{"weir_retention_seconds", "The setting wab.retention; 0 if retention is off.", nil},
 	{"weir_retention_reach_seconds", "How far back a replay finds every record; 0 if there are none.", nil},
+	{"weir_retention_gaps", "Runs of retained segments that were missing at startup, and would not have expired.", nil},
 	{"weir_retained_bytes", "Size of the retained segments, which weir_used_bytes excludes.", nil},
 	{
 		"weir_retained_lost_bytes_total", "Retained segments that went before wab.retention had passed: evicted for " +
@@ -481,6 +482,7 @@ func collectRetention(r *admin.Retention, gauge func(string, float64, ...string)
 	}
 	gauge("weir_retention_seconds", r.Seconds)
 	gauge("weir_retention_reach_seconds", reach.Seconds())
+	gauge("weir_retention_gaps", float64(r.Gaps))
 	gauge("weir_retained_bytes", float64(r.Bytes))
 	count("weir_retained_lost_bytes_total", r.EvictedBytes, "evicted")
 	count("weir_retained_lost_bytes_total", r.MissingBytes, "missing")

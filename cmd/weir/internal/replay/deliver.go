@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/units"
@@ -77,25 +78,11 @@ func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
 	return p.complete(r), err
 }
 
-// CheckDelivery returns the error that would keep Deliver from starting.
-func (p *Plan) CheckDelivery() error {
-	if len(p.shards) == 0 {
-		return nil
-	}
-	_, remove, err := p.openTemporaryQueue()
-	if err != nil {
-		return err
-	}
-	remove()
-	return nil
-}
-
 // openTemporaryQueue returns the dead-letter queue of this run. It is encrypted like the log.
 func (p *Plan) openTemporaryQueue() (store *deadletter.Store, remove func(), err error) {
-	const pattern = "weir-replay-"
-	path, err := os.MkdirTemp("", pattern)
+	path, err := os.MkdirTemp("", inventory.ReplayDirPrefix)
 	if err != nil { // a container may have no other writable directory
-		path, err = os.MkdirTemp(p.opts.Path, pattern)
+		path, err = os.MkdirTemp(p.opts.Path, inventory.ReplayDirPrefix)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("create a directory for rejected records: %w; set TMPDIR to a writable one", err)

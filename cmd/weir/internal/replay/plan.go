@@ -6,7 +6,9 @@
 //
 //	a record in the range                       is
 //	that the sink has finished, or never had    sent, if the sink's routes take it
-//	whose route is in doubt                     skipped, and counted in Plan.Unrouted
+//	whose route no longer exists                skipped, and counted in Plan.Unrouted
+//	whose route the sink did not have then      skipped, and counted in Plan.Gained
+//	whose route the sink may not have had       sent, and counted in Plan.Unproven
 //	that waits in the sink's backlog            left to the daemon, and counted in Plan.Undelivered
 //	in the sink's dead-letter queue             the same
 //	that the sink gave up                       the same
@@ -19,7 +21,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
@@ -48,6 +52,8 @@ type Options struct {
 	// Routing, unless it is nil, says which records are for the destination. Unrouted ones are sent only if the
 	// cursor of Sink proves that the daemon routed them to it.
 	Routing func(config.Route) config.Routing
+	// Included names the sources or routes whose records are sent although they are unrouted, or has AllSources.
+	Included []string
 	// Resume, unless it is nil, limits the replay to what an earlier one has left.
 	Resume Remainder
 }
@@ -62,32 +68,37 @@ type Plan struct {
 	Undelivered Undelivered
 	// Unrouted counts the records that are skipped for lack of a route, by source.
 	Unrouted map[string]uint64
-	// Rerouted means that the sink's routes have changed since some of the records were delivered.
-	Rerouted bool
+	// Gained counts the records that are skipped because the sink got their route only later, by route.
+	Gained map[string]uint64
+	// Unproven counts the records that are sent although nothing shows that they were routed to the sink, by route.
+	Unproven map[string]uint64
 
 	routings *routings
 	torn     map[string]bool
 	opts     Options
 	window   window
 	records  *opening.Table
-	shards   []*shard
+	shards   []*shard // those with selected records
+	all      []*shard
 }
 
 // window is a range of append times in Unix nanoseconds. until is exclusive.
 type window struct{ since, until int64 }
 
+func allTime() window { return window{math.MinInt64, math.MaxInt64} }
+
 // overlaps reports whether any time from first to last is in w.
 func (w window) overlaps(first, last int64) bool { return last >= w.since && first < w.until }
 
-// NewPlan finds the records that o selects. It reads them all only if some may be unrouted.
+// NewPlan finds the records that o selects. It reads them all only if some may not have been routed to the sink.
 func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 	p, err := selectRecords(ctx, o)
 	if err != nil {
 		return nil, err
 	}
+	p.findGained(ctx)
 	for _, s := range p.shards {
-		p.countUnrouted(ctx, s)
-		p.Rerouted = p.Rerouted || s.selected[0].From.Before(s.past.changed)
+		p.countDoubtful(ctx, s)
 	}
 	return p, ctx.Err()
 }
@@ -95,7 +106,10 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 // selectRecords scans only the active segments and those at the ends of the range.
 func selectRecords(ctx context.Context, o Options) (*Plan, error) {
 	o.Data = retained.FollowRenames(o.Data)
-	p := &Plan{opts: o, window: window{math.MinInt64, math.MaxInt64}, Unrouted: map[string]uint64{}}
+	p := &Plan{
+		opts: o, window: allTime(),
+		Unrouted: map[string]uint64{}, Gained: map[string]uint64{}, Unproven: map[string]uint64{},
+	}
 	if !o.Since.IsZero() {
 		p.window.since = o.Since.UnixNano()
 	}
@@ -124,12 +138,16 @@ func selectRecords(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	p.records = p.Numbers.Opening(instance).OnHost(o.Hostname)
-	p.routings = newRoutings(p.Numbers, o.Routing)
+	p.routings, err = newRoutings(p.Numbers, o.Routing, o.Included)
+	if err != nil {
+		return nil, err
+	}
 	p.torn = readTornWrites(o.Data)
 	for _, dir := range listed {
 		p.Retains = p.Retains || dir.Horizon.Exists()
 		p.addShard(ctx, dir, undelivered[dir.Number], pastRoutesOf(cursors[dir.Number]))
 	}
+	p.checkResume(listed)
 	p.Missing = shorten(p.Missing)
 	return p, ctx.Err()
 }
@@ -138,7 +156,9 @@ func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered und
 	s := &shard{
 		number: dir.Number, data: p.opts.Data, codec: p.opts.Codec, wanted: tally.Ranges{everything()},
 		routings: p.routings, past: past, torn: p.torn, synced: inventory.Synced(p.opts.Data, dir.Number),
+		listed: dir.Segments,
 	}
+	p.all = append(p.all, s)
 	if p.opts.Resume != nil {
 		s.wanted = p.opts.Resume[dir.Number]
 	}
@@ -173,6 +193,26 @@ func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered und
 	if len(s.selected) > 0 {
 		s.cursor = s.selected[0].From
 		p.shards = append(p.shards, s)
+	}
+}
+
+// checkResume reports the ranges of Options.Resume that this data directory cannot have had.
+func (p *Plan) checkResume(listed []retained.Shard) {
+	newest := map[int]uint64{}
+	for _, dir := range listed {
+		newest[dir.Number] = dir.Horizon.Newest
+		for _, f := range dir.Segments {
+			newest[dir.Number] = max(newest[dir.Number], f.Number)
+		}
+	}
+	for _, shard := range slices.Sorted(maps.Keys(p.opts.Resume)) {
+		last, exists := newest[shard]
+		for _, r := range p.opts.Resume[shard] {
+			if !exists || r.From.Segment > last {
+				p.Missing = append(p.Missing, fmt.Sprintf("--resume has %s, but %s has no such shard or segment: "+
+					"use the configuration of the replay that printed it", formatRange(shard, r), p.opts.Path))
+			}
+		}
 	}
 }
 

@@ -21,23 +21,23 @@ const (
 
 // Count reads the records, and sends nothing.
 func (p *Plan) Count(ctx context.Context, progress func(Progress)) Result {
-	return p.copyTo(ctx, sinks.Discard{}, progress)
+	return p.copyTo(ctx, sinks.Discard{}, "could not count", progress)
 }
 
 // Print writes the records as the file sink does, one shard after the other.
 func (p *Plan) Print(ctx context.Context, out io.Writer, progress func(Progress)) Result {
-	return p.copyTo(ctx, p.records.Wrap(&lineSink{out: out}), progress)
+	return p.copyTo(ctx, p.records.Wrap(&lineSink{out: out}), "could not print", progress)
 }
 
-// copyTo needs no drain, because a retry cannot help these sinks.
-func (p *Plan) copyTo(ctx context.Context, to sinks.Sink, progress func(Progress)) Result {
+// copyTo needs no drain, because a retry cannot help these sinks. failure introduces a rejected record.
+func (p *Plan) copyTo(ctx context.Context, to sinks.Sink, failure string, progress func(Progress)) Result {
 	var r Result
 	var err error
 	for _, s := range p.shards {
 		reader := s.NewReader(s.selected[0].From)
 		reader.OnlySet(p.routings.candidates())
 		for err == nil && ctx.Err() == nil && !s.atEnd() {
-			err = s.copyBatch(context.WithoutCancel(ctx), reader, to, &r)
+			err = s.copyBatch(context.WithoutCancel(ctx), reader, to, failure, &r)
 			progress(Progress{Records: r.Records, Percent: p.percent})
 		}
 		reader.Close() // read-only
@@ -49,7 +49,7 @@ func (p *Plan) copyTo(ctx context.Context, to sinks.Sink, progress func(Progress
 }
 
 // copyBatch passes on the next records, and adds them to r.
-func (s *shard) copyBatch(ctx context.Context, reader *wab.Reader, to sinks.Sink, r *Result) error {
+func (s *shard) copyBatch(ctx context.Context, reader *wab.Reader, to sinks.Sink, failure string, r *Result) error {
 	batch, err := reader.Next(nil, batchRecords, batchBytes, wab.Position{})
 	if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (s *shard) copyBatch(ctx context.Context, reader *wab.Reader, to sinks.Sink
 		case sinks.Reject:
 			s.noteRefused(positions.of(&batch[i]))
 			if len(r.Problems) < maxProblems {
-				r.Problems = append(r.Problems, fmt.Sprintf("could not print %s: %s", batch[i].ID, o.Reason))
+				r.Problems = append(r.Problems, fmt.Sprintf("%s %s: %s", failure, batch[i].ID, o.Reason))
 			}
 		default:
 			return fmt.Errorf("print the records: %s", o.Reason)

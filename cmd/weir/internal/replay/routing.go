@@ -3,27 +3,64 @@ package replay
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// routings has the routing of each number in the log.
-type routings [len(config.Numbers{})]config.Routing
+// AllSources in Options.Included stands for every source. No source can have that name.
+const AllSources = "*"
 
-func newRoutings(numbers config.Numbers, routingOf func(config.Route) config.Routing) *routings {
+// ErrNoSuchSource means that Options.Included has a name that the data directory has never had.
+var ErrNoSuchSource = errors.New("no such source")
+
+// routeCount is how many routes the log tells apart.
+const routeCount = len(config.Numbers{})
+
+// routings has the routing of each number in the log.
+type routings [routeCount]routing
+
+type routing struct {
+	current  config.Routing // by the configuration
+	included bool           // see Options.Included
+	gained   bool           // see Plan.findGained
+}
+
+func newRoutings(numbers config.Numbers, of func(config.Route) config.Routing, included []string) (*routings, error) {
 	var all routings
-	if routingOf == nil {
-		return &all
-	}
 	for n, route := range numbers {
-		all[n] = routingOf(route)
+		if of != nil {
+			all[n].current = of(route)
+		}
+		all[n].included = slices.ContainsFunc(included, func(name string) bool { return isNameOf(route, name) })
 	}
-	return &all
+	for _, name := range included {
+		if !slices.ContainsFunc(numbers[:], func(r config.Route) bool { return isNameOf(r, name) }) {
+			return nil, fmt.Errorf("%w: %q; the data directory knows %s", ErrNoSuchSource, name, listNames(numbers))
+		}
+	}
+	return &all, nil
+}
+
+func sourceName(r config.Route) string { return cmp.Or(r.Source, "unknown") }
+func routeName(r config.Route) string  { return sourceName(r) + r.Path }
+
+func isNameOf(r config.Route, name string) bool {
+	return name == AllSources || name == sourceName(r) || name == routeName(r)
+}
+
+func listNames(numbers config.Numbers) string {
+	var names []string
+	for _, r := range numbers.Used() {
+		names = append(names, routeName(r))
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ", ")
 }
 
 // candidates returns the sources that a reader has to look at. An empty set means all, so shard.takes has the last
@@ -31,7 +68,7 @@ func newRoutings(numbers config.Numbers, routingOf func(config.Route) config.Rou
 func (r *routings) candidates() record.SourceSet {
 	var all []record.Source
 	for n, routing := range r {
-		if routing != config.Elsewhere {
+		if routing.current != config.Elsewhere {
 			all = append(all, record.Source(n))
 		}
 	}
@@ -41,66 +78,75 @@ func (r *routings) candidates() record.SourceSet {
 	return record.SetOf(all...)
 }
 
-// pastRoutes is what a sink's cursor proves: the daemon has given the sink these sources ever since from. The zero
-// value proves nothing.
-type pastRoutes struct {
-	sources [len(config.Numbers{})]bool
-	from    wab.Position
-	changed wab.Position // the sink had other routes before it
-}
+// verdict says whether a record is for the sink.
+type verdict int
 
-func pastRoutesOf(cursor cursorfile.State) (past pastRoutes) {
-	t, ok := tally.Of(cursor)
-	if !ok {
-		return past
+const (
+	routed    verdict = iota
+	unproven          // see Plan.Unproven
+	gained            // see Plan.Gained
+	unrouted          // see Plan.Unrouted
+	elsewhere         // it is for other sinks
+)
+
+func (s *shard) judge(source record.Source, pos wab.Position) verdict {
+	r := s.routings[source]
+	switch {
+	case r.current == config.Elsewhere:
+		return elsewhere
+	case r.included, s.past.proves(source, pos):
+		return routed
+	case r.current == config.Unrouted:
+		return unrouted
+	case s.past.lacks[source], r.gained && s.past.formerRoutes().Has(pos):
+		return gained
 	}
-	past.changed = t.Rerouted
-	past.from = t.From
-	if past.from.Before(t.Rerouted) {
-		past.from = t.Rerouted
-	}
-	for n := range past.sources {
-		listed := slices.ContainsFunc(cursor.Routes, func(r cursorfile.Route) bool { return r.Source == uint64(n) })
-		past.sources[n] = listed || len(cursor.Routes) == 0
-	}
-	return past
+	return unproven
 }
 
 // takes reports whether a record is part of the replay.
 func (s *shard) takes(source record.Source, pos wab.Position) bool {
-	switch s.routings[source] {
-	case config.Elsewhere:
-		return false
-	case config.Unrouted:
-		if !s.past.sources[source] || pos.Before(s.past.from) {
-			return false
-		}
-	}
-	return s.selected.Has(pos)
+	v := s.judge(source, pos)
+	return (v == routed || v == unproven) && s.selected.Has(pos)
 }
 
-// countUnrouted adds the selected records that are skipped for lack of a route to p.Unrouted.
-func (p *Plan) countUnrouted(ctx context.Context, s *shard) {
-	start := s.selected[0].From
+// countDoubtful counts the selected records that are not known to be for the sink, or for other sinks.
+func (p *Plan) countDoubtful(ctx context.Context, s *shard) {
+	hasPast := p.opts.Sink != "" && p.opts.Routing != nil // otherwise the daemon does not know the destination
 	var doubtful []record.Source
-	for n, routing := range s.routings {
-		if routing == config.Unrouted && !s.takes(record.Source(n), start) {
+	for n := range s.routings {
+		v := s.judge(record.Source(n), s.selected[0].From) // what is proven there is proven for later records
+		if v == gained || v == unrouted || v == unproven && hasPast {
 			doubtful = append(doubtful, record.Source(n))
 		}
 	}
 	if len(doubtful) == 0 {
 		return
 	}
-	reader := s.NewReader(start)
+	s.each(ctx, record.SetOf(doubtful...), func(r *record.Record, pos wab.Position) {
+		route := p.Numbers[r.Source]
+		switch v := s.judge(r.Source, pos); {
+		case v == unrouted:
+			p.Unrouted[sourceName(route)]++
+		case v == gained:
+			p.Gained[routeName(route)]++
+		case v == unproven && hasPast:
+			p.Unproven[routeName(route)]++
+		}
+	})
+}
+
+// each visits the selected records of some sources.
+func (s *shard) each(ctx context.Context, sources record.SourceSet, visit func(*record.Record, wab.Position)) {
+	reader := s.NewReader(s.selected[0].From)
 	defer reader.Close() // read-only
-	reader.OnlySet(record.SetOf(doubtful...))
+	reader.OnlySet(sources)
 	var positions locator
 	for ctx.Err() == nil && reader.Position().Before(s.end()) {
 		batch, err := reader.Next(nil, batchRecords, batchBytes, wab.Position{})
 		for i := range batch {
-			pos := positions.of(&batch[i])
-			if s.selected.Has(pos) && !s.takes(batch[i].Source, pos) {
-				p.Unrouted[cmp.Or(p.Numbers[batch[i].Source].Source, "unknown")]++
+			if pos := positions.of(&batch[i]); s.selected.Has(pos) {
+				visit(&batch[i], pos)
 			}
 		}
 		if err != nil {

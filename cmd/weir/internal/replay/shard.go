@@ -7,6 +7,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
@@ -22,7 +23,8 @@ type shard struct {
 	number   int
 	data     vfs.FS
 	codec    *segment.Codec
-	wanted   tally.Ranges   // everything, or what Options.Resume has
+	wanted   tally.Ranges // everything, or what Options.Resume has
+	listed   []retained.Segment
 	files    []*segmentFile // those with selected records
 	selected tally.Ranges   // no range spans segments
 	routings *routings

@@ -1,0 +1,55 @@
+package replay
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/sinks"
+)
+
+// Check is Count for a sink with these abilities. It returns the error that would keep Deliver from starting, and
+// reports the records that weir itself would reject.
+func (p *Plan) Check(ctx context.Context, able sinks.Abilities, progress func(Progress)) (Result, error) {
+	if len(p.shards) == 0 {
+		return Result{}, nil
+	}
+	_, remove, err := p.openTemporaryQueue()
+	if err != nil {
+		return Result{}, err
+	}
+	remove()
+	r := p.copyTo(ctx, p.records.Wrap(checkingSink{able: able}), "would reject", progress)
+	rejected := 0
+	for _, s := range p.shards {
+		rejected += len(s.refused)
+	}
+	if rejected > 0 {
+		summary := fmt.Sprintf("weir would reject %s before sending", units.Count(rejected, "record"))
+		r.Problems = slices.Insert(r.Problems, 0, summary)
+	}
+	return r, nil
+}
+
+// checkingSink accepts every record that passes Abilities.Check.
+type checkingSink struct {
+	sinks.Discard
+	able sinks.Abilities
+}
+
+// Abilities has the records opened as they are for the real sink.
+func (s checkingSink) Abilities() sinks.Abilities { return s.able }
+
+func (s checkingSink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	out := sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Delivered})
+	if s.able.Check == nil {
+		return out
+	}
+	for i := range b.Records {
+		if reason := s.able.Check(ctx, b.Shard, &b.Records[i]); reason != "" {
+			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(reason)}
+		}
+	}
+	return out
+}
