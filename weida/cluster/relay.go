@@ -260,7 +260,12 @@ func (r *relay) session(consuming context.Context, to *route) error {
 		r.received += messages
 		r.delivered += messages
 		r.mu.Unlock()
-		if err := r.deliver(ctx, w, t); err != nil && !errors.Is(err, weida.ErrRejected) {
+		err = r.deliver(ctx, w, t)
+		if errors.Is(err, weida.ErrClosed) {
+			r.consumer.Disconnect("this node is stopping")
+			return err
+		}
+		if err != nil && !errors.Is(err, weida.ErrRejected) {
 			// As on the owner, a refused delivery counts against the credit, but a failed one does not.
 			r.mu.Lock()
 			r.delivered -= messages
@@ -340,6 +345,9 @@ func (r *relay) deliver(ctx context.Context, w *reports, in *weida.IncomingTrans
 	defer func() {
 		// If the session is ending, the owner requeues the message without counting an attempt.
 		if stop, ok := errors.AsType[*transport.StopError](err); ok && stop.Code == transport.CodeShutdown {
+			return
+		}
+		if errors.Is(err, weida.ErrClosed) || errors.Is(err, weida.ErrConnectionLost) {
 			return
 		}
 		if errors.Is(err, weida.ErrRejected) || err != nil && ctx.Err() == nil && !r.gone() {

@@ -112,7 +112,8 @@ func (c *Consumer) Interrupted() bool {
 	}
 	e, ok := errors.AsType[*transport.CloseError](c.conn.Link.Err())
 	leftIdle := ok && e.Cause == transport.CausePeerClosed && e.Code == transport.CodeCanceled
-	return !leftIdle && !c.conn.stalled()
+	sentAway := ok && e.Cause == transport.CauseLocallyClosed && e.Code == transport.CodeShutdown
+	return !leftIdle && !sentAway && !c.conn.stalled()
 }
 
 // Refuse tells the consumer that it gets no messages. It closes the link with REJECTED, which ends

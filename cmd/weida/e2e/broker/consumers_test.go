@@ -134,11 +134,14 @@ func consumerScenarios() map[string]func(*consumerRig) {
 			r.web = append(r.web, other.web...)
 			r.wantOnce(names)
 		},
-		"a planned stop repeats only the job in progress": func(r *consumerRig) {
+		"a rolling restart repeats only the jobs in progress": func(r *consumerRig) {
 			r.wantFewRepeats(func() {
-				n := r.owner()
-				n.process.MustStop()
-				n.launch(r)
+				for _, n := range r.nodes { // the queue's owner, and the node that the consumer uses
+					n.process.MustStop()
+					n.launch(r)
+					n.process.AwaitText(n.process.Out, weidatest.Contains("web://"))
+					r.command("queue", "list", patiently)
+				}
 			})
 		},
 		"every broker is killed and restarted": func(r *consumerRig) {
@@ -209,9 +212,10 @@ func firstRuns(output string) (names []string) {
 
 // wantFewRepeats calls handOver while a consumer has a full window of jobs that it is too slow to finish.
 func (r *consumerRig) wantFewRepeats(handOver func()) {
-	const mostRepeats = 5 // the job in progress, and any whose settlement is on its way
+	// Each handover repeats the job in progress, and any whose settlement is on its way. A rolling restart has several.
+	const mostRepeats = 15
 	r.start(queueSetup{maxAttempts: 1})
-	names := r.send(90, "wait 60")
+	names := r.send(100, "wait 80")
 	p := r.consume()
 	p.AwaitText(p.Out, weidatest.Contains(names[2]))
 	handOver()
