@@ -3,6 +3,7 @@ package zmq
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"time"
@@ -30,6 +31,9 @@ func (l *link) handshake(accepted bool, attach func(identity string) error) erro
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return fmt.Errorf("the peer did not finish the handshake in %v", l.options.HandshakeTimeout)
+	}
+	if errors.Is(err, io.EOF) && !accepted {
+		return fmt.Errorf("the peer left the handshake; check that its socket type and security match: %w", err)
 	}
 	if err != nil {
 		return err

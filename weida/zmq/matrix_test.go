@@ -49,7 +49,7 @@ func newKeys() (k keys) {
 }
 
 func (r role) options() Options {
-	o := Options{Identity: r.Identity}
+	o := Options{Identity: r.Identity, Linger: patience}
 	switch {
 	case r.Mechanism == "PLAIN" && r.IsServer:
 		o.Security = PlainServer()

@@ -29,13 +29,14 @@ type receiver interface {
 //
 //	PAUSE       stop passing messages on
 //	RESUME      continue
-//	TERMINATE   return nil
+//	TERMINATE   return
 //	STATISTICS  reply with eight frames, each a uint64 in the machine's byte order: the messages and bytes that the
 //	            frontend has received, those that it has sent, and the same for the backend
 //
 // A REP control socket answers the other commands with an empty frame, once they have taken effect.
 //
-// Proxy also returns when ctx ends or a socket fails. It closes no socket.
+// Proxy also returns when ctx ends or a socket fails. It closes no socket. If it ends with a message that no peer
+// takes within a second, it returns an error for that message, also after TERMINATE.
 func Proxy(ctx context.Context, frontend, backend, capture, control Socket) error {
 	p, err := newProxy(frontend, backend, capture)
 	if err != nil {

@@ -91,25 +91,32 @@ func (s *socket) receivedLocked(p *pipe, frames [][]byte) error {
 func (s *socket) disconnectedLocked(*pipe) {}
 
 // Close waits up to Options.Linger for the queued messages to be sent, and then ends all connections. It returns an
-// error if it had to discard messages. Calls that are waiting return [ErrClosed].
+// error if it had to discard messages, or if a peer was still reading them. Calls that are waiting return [ErrClosed].
 func (s *socket) Close() error {
-	discardedBefore, wasOpen := s.linger()
-	if wasOpen {
-		s.end()
+	discardedBefore, wasOpen := s.shut()
+	if !wasOpen {
+		s.tasks.Wait()
+		return nil
 	}
+	isFinished := s.linger()
+	s.end()
 	s.tasks.Wait()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if unsent := s.discarded - discardedBefore; wasOpen && unsent > 0 {
+	if unsent := s.discarded - discardedBefore; unsent > 0 {
 		return fmt.Errorf("close a %s socket: discarded %d unsent messages, because no peer took them in time", s.kind,
 			unsent)
+	}
+	if !isFinished && s.options.Linger > 0 {
+		return fmt.Errorf("close a %s socket: a peer had not read all messages after %v, and may lose the rest; raise "+
+			"Options.Linger", s.kind, s.options.Linger)
 	}
 	return nil
 }
 
-// linger closes the socket to the application, and waits until its peers have read what it sent.
-func (s *socket) linger() (discardedBefore int, wasOpen bool) {
+// shut closes the socket to the application.
+func (s *socket) shut() (discardedBefore int, wasOpen bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isClosed {
@@ -123,17 +130,22 @@ func (s *socket) linger() (discardedBefore int, wasOpen bool) {
 		p.in.drained.fire()
 		p.out.filled.fire()
 	}
+	return s.discarded, true
+}
 
-	discardedBefore = s.discarded
+// linger waits until the peers have read what the socket has sent, and reports whether they have.
+func (s *socket) linger() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), s.options.Linger)
 	defer cancel()
-	// Closing a TCP connection that has unread input resets it, which can destroy what the peer has not read yet. A
+	// Any input, such as a PING, resets a closed TCP connection, which destroys what the peer has not read yet. A
 	// connection that has carried messages therefore stays until the peer closes it.
 	isBusy := func(p *pipe) bool { return p.out.messages > 0 || p.hasSent }
 	for ctx.Err() == nil && slices.ContainsFunc(s.pipes, isBusy) {
 		s.waitLocked(ctx, &s.writable)
 	}
-	return discardedBefore, true
+	return !slices.ContainsFunc(s.pipes, isBusy)
 }
 
 // waitLocked releases the mutex until the event fires or ctx ends.

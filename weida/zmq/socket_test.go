@@ -149,6 +149,14 @@ func TestCloseSendsWhatIsQueued(t *testing.T) {
 	must(t, <-closed)
 }
 
+// The operating system has every message, but the peer's next PING would destroy those that it has not read.
+func TestCloseSaysThatAPeerWasStillReading(t *testing.T) {
+	pull, push := joined(t, "PULL", Options{ReceiveHighWaterMark: 1}, "PUSH", Options{Linger: time.Millisecond})
+	push.say("unread")
+	pull.await("the message", func() bool { return pull.core.waiting.length > 0 })
+	wantError(t, push.Close(), "a peer had not read all messages")
+}
+
 func TestCloseEndsCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pair := newNode(t, "PAIR", Options{})
