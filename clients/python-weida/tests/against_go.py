@@ -78,9 +78,17 @@ def test_a_cancelled_stream_is_not_taken_for_a_message():
 @pytest.mark.parametrize("path", ["/refusing", "/nowhere"])
 def test_a_refused_stream_stops_its_writer(path):
     with weida.Pusher(BASE + path) as pusher:
-        with pytest.raises(weida.UnknownOutcomeError if IS_UNIX else weida.RefusedError), pusher.open() as writer:
+        with pytest.raises(weida.WeidaError if IS_UNIX else weida.RefusedError), pusher.open() as writer:
             for _ in range(100):
                 writer.write(LARGE)
+
+
+def test_a_small_push_to_a_mistyped_path_fails():
+    if not IS_UNIX:
+        pytest.skip("over QUIC, the receipt may overtake the refusal")
+    with pytest.raises(weida.RefusedError, match="nothing is registered"), weida.Pusher(BASE + "/nowhere") as pusher:
+        pusher.send(b"x")
+        until(lambda: pusher._inner._failed)
 
 
 def test_subscriptions():

@@ -1,5 +1,6 @@
 """Messages in parts, over both transports."""
 
+import gc
 import os
 import pathlib
 import sys
@@ -70,6 +71,19 @@ def test_abandoned_streams_use_up_no_limit(listener):
                 exchange.write(b"xy")
                 if n % 2:
                     assert b"".join(exchange.reply(PATIENCE)) == b"x"
+
+
+def test_dropped_writers_and_readers_hold_nothing_up(listener):
+    whole, streaming = listener.puller("/whole"), listener.puller("/streaming", streaming=True)
+    with weida.Pusher(listener.url("/whole")) as pusher:
+        pusher.open().write(b"never finished")
+        gc.collect()
+        pusher.send(b"next")
+        assert whole.recv(PATIENCE).body == b"next"
+    with weida.Pusher(listener.url("/streaming")) as pusher:
+        for _ in range(200):
+            pusher.send(b"xy", timeout=PATIENCE)
+            assert streaming.recv_stream(PATIENCE).read(1) == b"x"
 
 
 def test_a_whole_receiver_takes_a_stream_within_its_limit(listener):

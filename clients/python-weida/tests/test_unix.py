@@ -75,6 +75,16 @@ def test_what_has_a_receipt_survives_its_sender(processes):
         assert [puller.recv(PATIENCE).body for _ in bodies] == bodies
 
 
+@pytest.mark.parametrize("path", ["/nowhere", "/small", "/replier"])
+def test_a_refusal_after_the_receipt_is_raised(processes, path):
+    with listen("unix", processes.directory) as listener:
+        listener.puller("/small", max_message_bytes=1)
+        listener.replier("/replier", lambda request: b"")
+        with pytest.raises(weida.RefusedError), weida.Pusher(listener.url(path)) as pusher:
+            pusher.send(b"xy")
+            until(lambda: pusher._inner._failed)
+
+
 def test_an_unread_puller_applies_backpressure_and_leaks_no_socket(processes):
     def descriptors():
         return len(os.listdir("/dev/fd"))

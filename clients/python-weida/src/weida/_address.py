@@ -36,6 +36,8 @@ def join_socket(file: str) -> str:
 
 def parse_socket(text: str) -> str:
     """Decodes the percent-encoded path of a Unix socket."""
+    if "/" in text and "%2f" in text.lower():
+        raise ValueError(f"{text!r} has a path after the socket; a listener takes only the socket")
     encoded = urllib.parse.unquote_to_bytes(text)
     if not 0 < len(encoded) <= _MAX_SOCKET_BYTES or b"\0" in encoded or encoded.startswith(b"@"):
         raise ValueError(f"the socket must be a file with a path of 1 to {_MAX_SOCKET_BYTES} bytes, with / written %2F")

@@ -124,6 +124,7 @@ class AsyncPusher(_Dialler, Sender):
             await self.flush()
         finally:
             await super().close()
+        self._raise_failure()  # over a Unix socket, a refusal follows the receipt
 
 
 class AsyncSubscriber(_Dialler, Receiver):

@@ -35,9 +35,11 @@ class Sender(abc.ABC):
     async def _pick_within(self, seconds: float | None) -> tuple[Session, str]:
         try:
             async with asyncio.timeout(seconds):
-                return await self._pick()
+                session, path = await self._pick()
         except TimeoutError:
             raise self._unreachable(seconds) from None
+        session.refused_late = self._note
+        return session, path
 
     async def send(
         self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
@@ -57,6 +59,9 @@ class Sender(abc.ABC):
 
     def _receipt(self, error: WeidaError | None) -> None:
         self._in_flight -= 1
+        self._note(error)
+
+    def _note(self, error: WeidaError | None) -> None:
         if error:
             if not self._failed:
                 log.warning("a pushed message may be lost: %s", error)
@@ -72,6 +77,9 @@ class Sender(abc.ABC):
         """
         if not await self._progress().within(timeout, lambda: not self._in_flight):
             raise UnknownOutcomeError(f"{self._in_flight} messages have no receipt after {timeout} s")
+        self._raise_failure()
+
+    def _raise_failure(self) -> None:
         failed, failure = self._failed, self._failure
         self._failed, self._failure = 0, None
         if failure:

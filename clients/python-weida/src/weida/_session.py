@@ -123,6 +123,7 @@ class Session:
         self.link = link
         self.routes: Mapping[str, Route | None] = {}  # None is a publisher's path
         self.admit: Callable[[], bool] = lambda: True  # called after the handshake; closes the link if it says no
+        self.refused_late: Receipt = lambda error: None
         self.capabilities: list[int] = []  # further codes for this side's HELLO
         self.peer: str | None = None
         self.untrusted: UntrustedError | None = None
@@ -390,9 +391,12 @@ class Session:
             self._answer(stream, UnknownOutcomeError("the peer abandoned the reply"))
 
     def was_stopped(self, stream: int, code: int) -> None:
-        error: WeidaError = UnknownOutcomeError(f"the peer stopped reading, with code {code}")
+        error: WeidaError = UnknownOutcomeError("the peer has stopped reading, or has gone")
         if code in _STOPS:
             error = RefusedError(_STOPS[Code(code)])
+            has_receipt = stream not in self._writes and stream not in self._outgoing
+            if has_receipt and isinstance(self.link, _unix.Link):  # where a receipt comes before the peer's answer
+                self.refused_late(error)
         self._written(stream, error)
         if outgoing := self._outgoing.get(stream):
             outgoing.fail(error)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from types import TracebackType
 from typing import Self
@@ -34,6 +35,7 @@ class AsyncReader:
         self.content_type = header.content_type or ""
         self.peer = peer
         self._payload = payload
+        self._loop = asyncio.get_running_loop()
         self._ended: Callable[[int | None], None] | None = ended
         return self
 
@@ -61,6 +63,12 @@ class AsyncReader:
         if ended:
             ended(size)
 
+    def __del__(self) -> None:
+        """Frees the stream of a reader that was dropped. Any thread may get here."""
+        if getattr(self, "_ended", None):
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(self.close)
+
     def __aiter__(self) -> Self:
         return self
 
@@ -83,6 +91,7 @@ class AsyncWriter:
 
     def _open(self, outgoing: Outgoing) -> Self:
         self._outgoing = outgoing
+        self._loop = asyncio.get_running_loop()
         self._turn = asyncio.Lock()  # so that the parts of concurrent writes do not mix
         return self
 
@@ -96,7 +105,10 @@ class AsyncWriter:
         try:
             async with asyncio.timeout(timeout), self._turn:
                 await self._outgoing.write(data)
-        except (TimeoutError, asyncio.CancelledError):
+        except TimeoutError:
+            self.cancel()
+            raise TimeoutError(f"not written within {timeout} s; the message is cancelled") from None
+        except asyncio.CancelledError:
             self.cancel()
             raise
 
@@ -113,6 +125,12 @@ class AsyncWriter:
     def cancel(self) -> None:
         """Abandons a message that has no receipt yet. Its receiver gets IncompleteError instead of the end."""
         self._outgoing.cancel()
+
+    def __del__(self) -> None:
+        """Cancels the message of a writer that was dropped, because later ones may wait for it."""
+        if hasattr(self, "_outgoing") and self._outgoing.is_open:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                self._loop.call_soon_threadsafe(self._outgoing.cancel)
 
     async def __aenter__(self) -> Self:
         return self

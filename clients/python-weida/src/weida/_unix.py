@@ -183,9 +183,8 @@ class Link:
             state.reset(code)
 
     def stop(self, stream: int, code: Code) -> None:
-        """A socket cannot carry the code."""
         if state := self._streams.get(stream):
-            state.stop()
+            state.stop(code)
 
     def widen(self, stream: int, window: int) -> None:
         if state := self._streams.get(stream):
@@ -262,8 +261,8 @@ class Link:
         self._events.append(lambda: self.handler.was_reset(stream, code))
         self.wake()
 
-    def was_stopped(self, stream: int) -> None:
-        self._events.append(lambda: self.handler.was_stopped(stream, Code.CANCELED))
+    def was_stopped(self, stream: int, code: Code) -> None:
+        self._events.append(lambda: self.handler.was_stopped(stream, code))
         self.wake()
 
     def retired(self, stream: Stream) -> None:

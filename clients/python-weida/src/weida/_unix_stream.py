@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import enum
 from typing import Protocol
 
@@ -9,9 +10,18 @@ from . import _chunks, _wire
 from ._cbor import Violation
 from ._quic import STREAM_WINDOW
 from ._socket import Socket
-from ._wire import Code, Frame
+from ._wire import Code, ErrorCode, Frame
 
 _DRAIN_BYTES = 64 << 10  # of a stopped request, so that its sender can finish writing and read the reply
+# A socket cannot carry the code of a stop. A one-way stream is therefore refused with the ERROR frame that a request
+# would get, which a sender that does not expect it discards.
+_REFUSALS = {
+    Code.UNKNOWN_ENDPOINT: ErrorCode.UNKNOWN_ENDPOINT,
+    Code.UNSUPPORTED: ErrorCode.UNSUPPORTED,
+    Code.REJECTED: ErrorCode.REJECTED,
+    Code.LIMIT_EXCEEDED: ErrorCode.REJECTED,
+    Code.SHUTDOWN: ErrorCode.REJECTED,
+}
 
 
 class _Sending(enum.Enum):
@@ -37,7 +47,7 @@ class Connection(Protocol):
 
     def received(self, stream: int, data: bytes, end: bool) -> None: ...
     def was_reset(self, stream: int, code: int) -> None: ...
-    def was_stopped(self, stream: int) -> None: ...
+    def was_stopped(self, stream: int, code: Code) -> None: ...
     def retired(self, stream: Stream) -> None: ...
     def violated(self, violation: Violation) -> None: ...
     def wake(self) -> None: ...
@@ -63,7 +73,7 @@ class Stream:
         self._receiving = _Receiving.OPEN if self.is_ours else _Receiving.HEADER
         self._size = 0  # bytes received
         self._window = STREAM_WINDOW
-        self._early = bytearray()  # what has arrived before begin
+        self._early = bytearray()  # what has arrived before begin, or in reply to a one-way stream
         self._early_end: _chunks.End | None = None
         self._peer_has_closed = False
 
@@ -104,7 +114,9 @@ class Stream:
             self.socket.discard_unsent()
             self.socket.send(_chunks.encode_reset(code))
 
-    def stop(self) -> None:
+    def stop(self, code: Code) -> None:
+        if self.is_held and code in _REFUSALS:
+            self.socket.send(*_chunks.encode_payload(_wire.encode(_wire.Error(_REFUSALS[code].value))), _chunks.END)
         if self._receiving is not _Receiving.OPEN:
             return
         assert self.id is not None
@@ -157,18 +169,29 @@ class Stream:
 
     def write_failed(self) -> None:
         assert self.id is not None
+        if self.is_ours and self.one_way:
+            self.socket.read()  # the reason may be waiting
         if self._sending is not _Sending.DONE:
             self._sending = _Sending.DONE
-            self._link.was_stopped(self.id)
+            self._link.was_stopped(self.id, Code.CANCELED)
         if self.is_ours and self.one_way:
             self._receiving = _Receiving.DONE
         self._close_if_done()
 
     def _took_refusal(self, item: bytes | _chunks.End) -> None:
-        """A peer that takes a transfer for a request replies, and then waits for this side to close."""
-        if isinstance(item, _chunks.End):
-            self._receiving = _Receiving.DONE
-            self._close_if_done()
+        """Takes the reply to a one-way stream. Its sender may wait for this side to close."""
+        assert self.id is not None
+        if not isinstance(item, _chunks.End):
+            self._early += item[: _wire.MAX_HEADER_BYTES - len(self._early)]
+            return
+        self._receiving = _Receiving.DONE
+        with contextlib.suppress(Violation):  # a queue's confirm, or nothing
+            frame, _ = _wire.decode(self._early)
+            refusal = frame.code if isinstance(frame, _wire.Error) else None
+            if codes := [code for code, error in _REFUSALS.items() if error == refusal]:
+                self._sending = _Sending.DONE
+                self._link.was_stopped(self.id, codes[0])
+        self._close_if_done()
 
     def _took_payload(self, data: bytes) -> None:
         self._size += len(data)
