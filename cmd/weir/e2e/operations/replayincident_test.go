@@ -132,7 +132,7 @@ func TestADryRunFindsTheRecordsThatWeirRejects(t *testing.T) {
 	s := newRetainingSite(t, map[string][]string{"default": nil})
 	s.start()
 	push := s.Command("push")
-	push.Stdin = strings.NewReader("{\"order\":1}\nnot\rJSON\n")
+	push.Stdin = strings.NewReader("{\"order\":1}\nnot\rJSON" + strings.Repeat(".", 5000) + "\n")
 	s.must(push.Run())
 	s.run("drain wait")
 	var requests atomic.Int64
@@ -141,6 +141,8 @@ func TestADryRunFindsTheRecordsThatWeirRejects(t *testing.T) {
 	for kind, settings := range map[string]string{
 		"http":     fmt.Sprintf("url = '%s/{.order}'", endpoint.URL),
 		"file":     fmt.Sprintf("path = %q\nformat = 'lines'", s.path("lines")),
+		"mysql":    fmt.Sprintf("url = 'mysql://weir@%s/weir'\npayload_type = 'json'", endpoint.Listener.Addr()),
+		"kafka":    fmt.Sprintf("brokers = ['%s']\ntopic = 't'\nbatch_max_bytes = 4096", endpoint.Listener.Addr()),
 		"postgres": fmt.Sprintf("url = 'postgres://weir@%s/weir'\npayload_type = 'jsonb'", endpoint.Listener.Addr()),
 	} {
 		weirtest.WriteFile(t, s.path("to.toml"), fmt.Sprintf("[sink]\ntype = '%s'\n[sink.%[1]s]\n%s\n", kind, settings))
@@ -150,7 +152,7 @@ func TestADryRunFindsTheRecordsThatWeirRejects(t *testing.T) {
 		if requests.Load() != before {
 			t.Errorf("%s: the dry run has sent a request", kind)
 		}
-		if kind != "postgres" { // that needs a server
+		if kind == "http" || kind == "file" { // the others need a server
 			_, cause, _ := strings.Cut(dry, "would reject sha256:")
 			s.expect(false, replay, "replayed 1 record", strings.TrimSpace(cause))
 		}

@@ -35,7 +35,7 @@ type Sender interface {
 	MixesHosts(records []record.Record) bool
 	// Unfit returns why the settings forbid a payload, or nil.
 	Unfit(payload []byte) error
-	// IsDry reports whether the requests are only samples.
+	// IsDry reports whether the requests reach no server.
 	IsDry() bool
 }
 

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -65,6 +66,9 @@ func (p *victoriaLogs) Deliver(ctx context.Context, s Sender, b sinks.Batch) []s
 
 // limits may ask the server, so it is called only for an entry that could exceed a limit.
 func (w *victoriaWrite) limits() victoriaLimits {
+	if w.IsDry() { // the server may have raised any of them
+		return victoriaLimits{fields: math.MaxInt, future: math.MaxInt64, retention: math.MaxInt64}
+	}
 	prefix, _, _ := strings.Cut(w.server.cfg.URL.Path, "/insert/")
 	limits, known := w.lookedUp[prefix]
 	if !known {
@@ -136,9 +140,6 @@ func (w *victoriaWrite) addTime(d *document) time.Time {
 }
 
 func (w *victoriaWrite) isExpired(at time.Time) bool {
-	if w.IsDry() { // the sample record has a fixed time
-		return false
-	}
 	const inTransit = time.Minute
 	age := time.Since(at.Add(-inTransit))
 	return !w.server.cfg.AcceptLoss && age > victoriaMinRetention && age > w.limits().retention
