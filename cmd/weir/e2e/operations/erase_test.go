@@ -126,18 +126,17 @@ func TestErasureNamesTheLettersOfARemovedSink(t *testing.T) {
 	s := newSite(t, map[string][]string{"a": nil, "b": nil})
 	s.start()
 	id := strings.Fields(s.track("bad secret"))[2]
-	s.push("socket", "good", 5, 10)
+	s.until("the dead letters", func(st admin.Status) bool {
+		s.push("socket", "good", 1, 10) // a rejection is final only while the sink accepts other records
+		return st.DeadLetters.Final == 2
+	})
 	s.run("drain wait")
 	s.run("deadletter drop --yes --sink-name a " + id)
 	s.stop()
 	delete(s.sinks, "b")
 	s.write()
 	s.expect(false, "deadletter drop --yes "+id, "pass --sink-name b")
-	s.sinks["b"] = nil
 	s.start()
-	s.until("the dead letter", func(st admin.Status) bool { return st.DeadLetters.Final == 1 })
-	delete(s.sinks, "b")
-	s.restart()
 	s.expect(false, "deadletter drop --yes "+id, "pass --sink-name b")
 	s.run("erase --yes", "kept 1 dead letter of the removed sink b", "--sink-name b")
 	s.run("deadletter drop --yes --sink-name b " + id)

@@ -79,23 +79,28 @@ func TestReplaySkipsWhatTheSinkGainedLater(t *testing.T) {
 		want      []string
 	}{
 		"a larger source": {
-			map[string][]string{"a": {"socket", "n2"}, "b": {"n1"}}, true, "a",
+			map[string][]string{"a": {"socket", "n2"}, "b": {"n1"}},
+			true, "a",
 			[]string{"replayed 5 records", "skipping 9 records of source n2", "cannot know whether 5 records"},
 		},
 		"a smaller source": {
-			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}}, true, "a",
+			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}},
+			true, "a",
 			[]string{"replayed 5 records", "skipping 3 records of source n1", "--include-unrouted=n1"},
 		},
 		"the daemon has the former routes": {
-			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}}, false, "a",
+			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}},
+			false, "a",
 			[]string{"replayed 5 records", "skipping 3 records of source n1"},
 		},
 		"it only lost a source": {
-			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}}, true, "b",
+			map[string][]string{"a": {"socket", "n1"}, "b": {"n2"}},
+			true, "b",
 			[]string{"replayed 9 records", "cannot know whether 9 records of source n2"},
 		},
 		"a new sink": {
-			map[string][]string{"a": {"socket"}, "b": {"n1", "n2"}, "c": nil}, true, "c",
+			map[string][]string{"a": {"socket"}, "b": {"n1", "n2"}, "c": nil},
+			true, "c",
 			[]string{"replayed 17 records", "cannot know whether 9 records of source n2"},
 		},
 	} {
@@ -142,10 +147,11 @@ func TestADryRunFindsTheRecordsThatWeirRejects(t *testing.T) {
 		"http":     fmt.Sprintf("url = '%s/{.order}'", endpoint.URL),
 		"file":     fmt.Sprintf("path = %q\nformat = 'lines'", s.path("lines")),
 		"mysql":    fmt.Sprintf("url = 'mysql://weir@%s/weir'\npayload_type = 'json'", endpoint.Listener.Addr()),
-		"kafka":    fmt.Sprintf("brokers = ['%s']\ntopic = 't'\nbatch_max_bytes = 4096", endpoint.Listener.Addr()),
+		"kafka":    fmt.Sprintf("brokers = '%s'\ntopic = 't'\nbatch_max_bytes = 4096", endpoint.Listener.Addr()),
 		"postgres": fmt.Sprintf("url = 'postgres://weir@%s/weir'\npayload_type = 'jsonb'", endpoint.Listener.Addr()),
 	} {
-		weirtest.WriteFile(t, s.path("to.toml"), fmt.Sprintf("[sink]\ntype = '%s'\n[sink.%[1]s]\n%s\n", kind, settings))
+		text := fmt.Sprintf("[sink]\ntype = '%s'\n[sink.%[1]s]\n%s\n", kind, settings)
+		weirtest.WriteFile(t, s.path("to.toml"), text)
 		replay := "replay --since all --to " + s.path("to.toml")
 		before := requests.Load()
 		dry := s.expect(false, replay+" --dry-run", "would replay 1 record", "would reject 1 record")
