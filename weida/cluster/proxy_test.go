@@ -100,7 +100,8 @@ func TestClusterRefusesALongMessageWhoseOwnerIsLost(t *testing.T) {
 	}
 }
 
-// While a queue restarts, its owner refuses one-way messages without any report. The proxy must not wait for ever.
+// While a queue restarts, an owner of an earlier release refuses one-way messages without any report. The proxy
+// must not wait for ever.
 func TestClusterEndsTheReportsOfAnEarlierTerm(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startQueue(t, 3)
@@ -123,6 +124,11 @@ func TestClusterEndsTheReportsOfAnEarlierTerm(t *testing.T) {
 		})
 		e.updateRoute(ctx)
 	}
+	owner, err := n.inner.Replier(e.path) // it grants no leases, and takes no one-way messages
+	check(err)
+	go owner.Serve(ctx, func(_ context.Context, in *weida.IncomingRequest) error {
+		return in.Refuse(weida.CodeUnsupported, "")
+	})
 	beginTerm(1)
 	front, err := n.inner.Puller("/front")
 	check(err)
