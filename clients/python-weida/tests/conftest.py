@@ -175,7 +175,7 @@ def no_internal_errors(caplog):
 
 def listen(transport, directory, name="s"):
     if transport == "unix":
-        return weida.Listener(f"weida+unix://{directory}/{name}")
+        return weida.Listener.unix(directory / name)
     return weida.Listener("127.0.0.1:0", weida.Identity.generate())
 
 

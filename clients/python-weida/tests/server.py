@@ -130,7 +130,7 @@ async def main():
     listeners = {
         "quic": weida.AsyncListener("127.0.0.1:0", identity),
         "trusted": weida.AsyncListener("127.0.0.1:0", identity, trust=weida.Trust(client)),
-        "unix": weida.AsyncListener(f"weida+unix://{directory}/python.sock"),
+        "unix": weida.AsyncListener.unix(f"{directory}/python.sock"),
     }
     servers = [Server(listener) for listener in listeners.values()]
     for name, listener in listeners.items():

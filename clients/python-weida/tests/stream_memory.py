@@ -1,4 +1,4 @@
-"""stream_memory.py send ADDRESS MIB | receive LISTEN_ADDRESS
+"""stream_memory.py send ADDRESS MIB | receive HOST:PORT | receive FILE
 
 Streams one message, and prints its SHA-256 and the process's peak resident memory in MiB. The receiver first prints
 its address.
@@ -19,7 +19,9 @@ if sys.argv[1] == "send":
             checksum.update(part)
             writer.write(part)
 else:
-    with weida.Listener(sys.argv[2], weida.Identity.generate()) as listener:
+    at = sys.argv[2]
+    listener = weida.Listener.unix(at) if at.startswith("/") else weida.Listener(at, weida.Identity.generate())
+    with listener:
         puller = listener.puller("/p", streaming=True)
         print(listener.url("/p"), flush=True)
         for part in puller.recv_stream():

@@ -17,7 +17,7 @@ MIB = bytes(range(256)) * 4096
 def test_a_message_larger_than_the_memory_in_use(processes, transport):
     size = os.environ.get("STREAM_MIB", "64")  # enough to pass the bound if it were held. The README's figure has 1024.
     script = pathlib.Path(__file__).with_name("stream_memory.py")
-    address = f"weida+unix://{processes.directory}/s" if transport == "unix" else "127.0.0.1:0"
+    address = processes.directory / "s" if transport == "unix" else "127.0.0.1:0"
     receiver = processes.start(sys.executable, script, "receive", address)
     sender = processes.start(sys.executable, script, "send", receiver.stdout.readline().decode(), size)
     sent, sender_mib = sender.stdout.read().split()

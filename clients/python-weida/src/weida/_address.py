@@ -34,14 +34,16 @@ def join_socket(file: str) -> str:
     return UNIX + urllib.parse.quote(os.fsencode(file), safe="")
 
 
-def parse_socket(text: str) -> str:
-    """Decodes the percent-encoded path of a Unix socket."""
-    if "/" in text and "%2f" in text.lower():
-        raise ValueError(f"{text!r} has a path after the socket; a listener takes only the socket")
-    encoded = urllib.parse.unquote_to_bytes(text)
-    if not 0 < len(encoded) <= _MAX_SOCKET_BYTES or b"\0" in encoded or encoded.startswith(b"@"):
-        raise ValueError(f"the socket must be a file with a path of 1 to {_MAX_SOCKET_BYTES} bytes, with / written %2F")
-    return os.fsdecode(encoded)
+def check_socket(file: str) -> str:
+    if not 0 < len(os.fsencode(file)) <= _MAX_SOCKET_BYTES or "\0" in file or file.startswith("@"):
+        raise ValueError(f"the socket {file!r} must be a file with a path of 1 to {_MAX_SOCKET_BYTES} bytes")
+    return file
+
+
+def _parse_socket(authority: str) -> str:
+    if not authority:
+        raise ValueError("write each slash in the socket's path as %2F")
+    return check_socket(os.fsdecode(urllib.parse.unquote_to_bytes(authority)))
 
 
 def join(host: str, port: int) -> str:
@@ -63,7 +65,7 @@ def parse(text: str) -> Address:
     pin, pinned, host_port = authority.rpartition("@")
     try:
         if text.startswith(UNIX):
-            return Address(None, "", 0, check_path(slash + path), parse_socket(authority))
+            return Address(None, "", 0, check_path(slash + path), _parse_socket(authority))
         if scheme != "weida":
             raise ValueError("it must be weida://[FINGERPRINT@]HOST:PORT/PATH or weida+unix://SOCKET/PATH")
         host, port = split(host_port)

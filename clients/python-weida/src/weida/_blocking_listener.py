@@ -30,16 +30,23 @@ class Listener:
     def __init__(
         self,
         address: str,
-        identity: Identity | None = None,
+        identity: Identity,
         *,
         trust: Trust | None = None,
         max_connections: int = DEFAULT_MAX_CONNECTIONS,
     ) -> None:
+        self._open(lambda: AsyncListener(address, identity, trust=trust, max_connections=max_connections))
+
+    @classmethod
+    def unix(cls, file: str | os.PathLike[str], *, max_connections: int = DEFAULT_MAX_CONNECTIONS) -> Self:
+        listener = cls.__new__(cls)
+        listener._open(lambda: AsyncListener.unix(file, max_connections=max_connections))
+        return listener
+
+    def _open(self, listen: Callable[[], AsyncListener]) -> None:
         self._thread = background(os.getpid())
         self._pools: list[concurrent.futures.Executor] = []
-        self._inner = self._thread.call(
-            lambda: AsyncListener(address, identity, trust=trust, max_connections=max_connections)
-        )
+        self._inner = self._thread.call(listen)
 
     def url(self, path: str) -> str:
         return self._inner.url(path)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import socket
 from collections.abc import Awaitable, Callable
 from types import TracebackType
@@ -37,7 +38,7 @@ class AsyncListener:
     def __init__(
         self,
         address: str,
-        identity: Identity | None = None,
+        identity: Identity,
         *,
         trust: Trust | None = None,
         max_connections: int = DEFAULT_MAX_CONNECTIONS,
@@ -46,9 +47,28 @@ class AsyncListener:
 
         With trust, only those clients may connect. Without it anybody may, and a client that presents
         a key is still named in Message.peer.
-
-        weida+unix://FILE is a Unix socket instead, which only this user can connect to. It needs no identity.
         """
+        if address.startswith(_address.UNIX):
+            raise ValueError("to listen on a Unix socket, call unix(FILE) instead")
+        host, port = _address.split(address)
+        self._prepare(identity, trust, max_connections)
+        found = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_DGRAM)
+        family, _, _, _, target = min(found, key=lambda info: info[0] != socket.AF_INET)
+        self._server: _udp.Server | _unix_server.Server = _udp.Server(family, target, identity, self._accept)
+        name = socket.gethostname() if target[0] in ("0.0.0.0", "::") else host
+        self._base = f"weida://{identity.fingerprint}@{_address.join(name, self._server.port)}"
+
+    @classmethod
+    def unix(cls, file: str | os.PathLike[str], *, max_connections: int = DEFAULT_MAX_CONNECTIONS) -> Self:
+        """Listens on a Unix socket that only this user can connect to. It replaces one that a dead process left."""
+        path = _address.check_socket(os.path.abspath(file))
+        listener = cls.__new__(cls)
+        listener._prepare(None, None, max_connections)
+        listener._server = _unix_server.Server(path, listener._accept)
+        listener._base = _address.join_socket(path)
+        return listener
+
+    def _prepare(self, identity: Identity | None, trust: Trust | None, max_connections: int) -> None:
         self._trust, self._max_connections = trust, check_positive("max_connections", max_connections)
         self._identity = identity
         self._routes: dict[str, Route | None] = {}
@@ -59,26 +79,6 @@ class AsyncListener:
         self._sessions: dict[Session, Backlog] = {}
         self._changed = Signal()
         self._closed = False
-        self._server: _udp.Server | _unix_server.Server
-        if address.startswith(_address.UNIX):
-            self._bind_unix(_address.parse_socket(address.removeprefix(_address.UNIX)))
-        else:
-            self._bind_udp(*_address.split(address))
-
-    def _bind_udp(self, host: str, port: int) -> None:
-        if self._identity is None:
-            raise ValueError("a listener at host:port needs an identity, such as Identity.open(DIRECTORY)")
-        found = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_DGRAM)
-        family, _, _, _, target = min(found, key=lambda info: info[0] != socket.AF_INET)
-        self._server = _udp.Server(family, target, self._identity, self._accept)
-        name = socket.gethostname() if target[0] in ("0.0.0.0", "::") else host
-        self._base = f"weida://{self._identity.fingerprint}@{_address.join(name, self._server.port)}"
-
-    def _bind_unix(self, file: str) -> None:
-        if self._trust is not None:
-            raise ValueError("the clients of a Unix socket have no keys; remove trust")
-        self._server = _unix_server.Server(file, self._accept)
-        self._base = _address.join_socket(file)
 
     def url(self, path: str) -> str:
         """Returns the address at which peers reach a path. Over QUIC, it pins this listener's key."""
@@ -231,3 +231,6 @@ class AsyncListener:
 
 class AsyncPuller(Receiver):
     """Receives one-way messages, each sender's in order. Senders wait while it is not read."""
+
+    def __init__(self) -> None:
+        self._listen(DEFAULT_MAX_MESSAGE_BYTES, streaming=False)

@@ -38,7 +38,7 @@ class Server:
 
     def __init__(self, path: str, accept: Callable[[Link], None]) -> None:
         self.handshaking: set[Link] = set()  # the owner removes a link once it is established
-        self._path = os.path.abspath(path)
+        self._path = path
         self._accept = accept
         self._loop = asyncio.get_running_loop()
         self._links: dict[bytes, Link] = {}  # by token
