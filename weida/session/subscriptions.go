@@ -113,7 +113,8 @@ func (c *Consumer) Interrupted() bool {
 	e, ok := errors.AsType[*transport.CloseError](c.conn.Link.Err())
 	leftIdle := ok && e.Cause == transport.CausePeerClosed && e.Code == transport.CodeCanceled
 	sentAway := ok && e.Cause == transport.CauseLocallyClosed && e.Code == transport.CodeShutdown
-	return !leftIdle && !sentAway && !c.conn.stalled()
+	stopping := c.conn.Host.Draining.Load() // a consumer that has been told so may be the first to close
+	return !leftIdle && !sentAway && !stopping && !c.conn.stalled()
 }
 
 // Refuse tells the consumer that it gets no messages. It closes the link with REJECTED, which ends

@@ -166,3 +166,58 @@ func TestClusterKeepsStrictOrderWhenAConsumerFailsOver(t *testing.T) {
 		t.Errorf("the consumer got %q", got)
 	}
 }
+
+// A node that stops costs the jobs that it relays no attempt, whichever side then ends the consumer's link.
+func TestClusterStoppingARelayCostsNoAttempt(t *testing.T) {
+	t.Parallel()
+	s := idleSite(t)
+	s.must("queue", "create", "/dead", weidatest.Patiently)
+	s.must("queue", "create", "/q", weidatest.Patiently, "--consume", "*",
+		"--max-attempts", "1", "--dead-letter", "/dead")
+	owner := weidatest.Owner(t, s.nodes, "/q")
+	relay := s.nodes[(slices.Index(s.nodes, owner)+1)%len(s.nodes)]
+
+	// Each worker begins one job, and never finishes it.
+	var jobs []string
+	begin := func(job, address string) (*weida.Runtime, *weida.Events) {
+		jobs = append(jobs, job)
+		rt, err := weida.NewRuntime(weida.Options{})
+		weidatest.Succeed(t, err)
+		t.Cleanup(func() { weidatest.Succeed(t, rt.Shutdown()) })
+		worker := rt.Subscriber(weida.ClientTLS{})
+		events := worker.Events()
+		weidatest.Succeed(t, worker.Subscribe(""))
+		weidatest.Succeed(t, worker.Connect(t.Context(), address))
+		weidatest.Succeed(t, worker.Grant("", 1))
+		weidatest.Run(t, nil, "request", owner.URL("/q"), "--data", job).Want(t, 0, "\n", "")
+		in, err := worker.Recv(t.Context())
+		weidatest.Succeed(t, err)
+		_, err = in.Collect(100)
+		weidatest.Succeed(t, err)
+		return rt, events
+	}
+	begin("stays on QUIC", relay.URL("/q"))
+	begin("stays on the socket", relay.Socket("/q"))
+	leaver, events := begin("leaves when told", relay.URL("/q"))
+
+	relay.P.Signal(syscall.SIGTERM)
+	for told := false; !told; {
+		event, err := events.Next(t.Context())
+		weidatest.Succeed(t, err)
+		_, told = event.(weida.Lost)
+	}
+	weidatest.Succeed(t, leaver.Shutdown())
+
+	next := weidatest.Start(t, nil, nil, "sub", "--queue", owner.URL("/q"))
+	launchtest.Until(t, "every job to be settled or dead", func() bool {
+		all := weidatest.ListQueues(t, owner)
+		dead, q := all[0], all[1]
+		if dead.Messages > 0 {
+			t.Fatalf("dead letters: %s", weidatest.Run(t, nil, "queue", "peek", "/dead", "--admin", owner.Admin()).Out)
+		}
+		return int(q.Settled) == len(jobs)
+	})
+	for _, job := range jobs {
+		next.AwaitText(next.Out, weidatest.Contains(job))
+	}
+}
