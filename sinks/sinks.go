@@ -5,6 +5,7 @@ package sinks
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/weir-agent/weir/wab/record"
@@ -80,6 +81,8 @@ type Abilities struct {
 	UnmatchedFields func(minRecords int) []string
 	// Backlog, unless it is nil, is told about once a second how many records wait for the sink. It must not block.
 	Backlog func(records uint64)
+	// LogTo, unless it is nil, gives the sink a logger for rare events that no outcome explains.
+	LogTo func(*slog.Logger)
 	// Check, unless it is nil, returns why the sink would reject a record by itself, or "". It contacts no server.
 	// It is not safe for concurrent use, and afterwards the sink can only be checked or closed.
 	Check func(ctx context.Context, shard int, r *record.Record) string

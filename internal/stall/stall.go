@@ -4,6 +4,7 @@ package stall
 import (
 	"context"
 	"log/slog"
+	"sync/atomic"
 )
 
 const (
@@ -11,6 +12,11 @@ const (
 	Reason = "the peer responds but acknowledges no data; the path's MTU may have shrunk"
 	// Message is what both sides log.
 	Message = "weida connection closed because it has stalled"
+
+	// Replaced is what a dialling side logs when its peer answers on a new connection, but not on the old one. That
+	// is how a stall looks to a sender whose data holds up its keep-alives.
+	Replaced       = "weida connection replaced because only a new one gets through"
+	ReplacedReason = "the peer has restarted or moved, or the path's MTU may have shrunk"
 )
 
 // OnlyStalls returns a logger for weida.Options that passes stalls to log, and nothing else. The library also logs
@@ -19,22 +25,37 @@ func OnlyStalls(log *slog.Logger) *slog.Logger {
 	if log == nil {
 		return nil
 	}
-	return slog.New(filter{log.Handler()})
+	return slog.New(filter{log.Handler})
 }
 
-type filter struct{ next slog.Handler }
+// OnlyStallsLater is like OnlyStalls for a logger that is set after the runtime has been made. Until then, it
+// discards everything.
+func OnlyStallsLater(log *atomic.Pointer[slog.Logger]) *slog.Logger {
+	return slog.New(filter{func() slog.Handler {
+		if l := log.Load(); l != nil {
+			return l.Handler()
+		}
+		return slog.DiscardHandler
+	}})
+}
+
+type filter struct{ next func() slog.Handler }
 
 func (f filter) Enabled(ctx context.Context, level slog.Level) bool {
-	return level >= slog.LevelWarn && f.next.Enabled(ctx, level)
+	return level >= slog.LevelWarn && f.next().Enabled(ctx, level)
 }
 
 func (f filter) Handle(ctx context.Context, r slog.Record) error {
-	if r.Message != Message {
+	if r.Message != Message && r.Message != Replaced {
 		return nil
 	}
-	return f.next.Handle(ctx, r)
+	return f.next().Handle(ctx, r)
 }
 
-func (f filter) WithAttrs(attrs []slog.Attr) slog.Handler { return filter{f.next.WithAttrs(attrs)} }
+func (f filter) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return filter{func() slog.Handler { return f.next().WithAttrs(attrs) }}
+}
 
-func (f filter) WithGroup(name string) slog.Handler { return filter{f.next.WithGroup(name)} }
+func (f filter) WithGroup(name string) slog.Handler {
+	return filter{func() slog.Handler { return f.next().WithGroup(name) }}
+}

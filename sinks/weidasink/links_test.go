@@ -6,8 +6,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +19,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -77,6 +80,83 @@ func (c *narrow) LocalAddr() net.Addr               { return c.conn.Load().Local
 func (c *narrow) SetDeadline(t time.Time) error     { return c.SetReadDeadline(t) }
 func (c *narrow) SetReadDeadline(t time.Time) error { return c.conn.Load().SetReadDeadline(t) }
 func (c *narrow) SetWriteDeadline(time.Time) error  { return nil }
+
+// shrinking is a socket whose path can stop carrying large packets. Handshakes still pass, as their packets
+// do on a real path, where only those of an established link have grown.
+type shrinking struct {
+	net.PacketConn
+	shrunk atomic.Bool
+}
+
+func (c *shrinking) WriteTo(p []byte, to net.Addr) (int, error) {
+	isHandshake := p[0]&0x80 != 0
+	if c.shrunk.Load() && len(p) > 1000 && !isHandshake {
+		return len(p), nil
+	}
+	return c.PacketConn.WriteTo(p, to)
+}
+
+// logLines receives one line for each write.
+type logLines chan string
+
+func (l logLines) Write(p []byte) (int, error) {
+	l <- string(p)
+	return len(p), nil
+}
+
+// The next attempt after a stall succeeds, so the drain reports no outage, and only the sink can tell the operator.
+func TestStallIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		must := func(err error) {
+			t.Helper()
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		network := simnet.New(1, simnet.Conditions{Delay: 5 * time.Millisecond})
+		id, err := weida.GenerateIdentity()
+		must(err)
+		server, err := weida.NewRuntime(weida.Options{
+			Offered: weida.Guarantees{Acknowledgement: weida.AckStored, Durability: weida.Flushed},
+		})
+		must(err)
+		defer func() { must(server.Shutdown()) }()
+		l := server.Listener()
+		replier, err := l.Replier(path)
+		must(err)
+		go new(broker).serve(replier, confirm(weida.LevelStored))
+		binding, err := l.BindPacketConn(network.Listen(), weida.ServerTLS{Identity: id})
+		must(err)
+		socket := &shrinking{PacketConn: network.Listen()}
+		sink, err := newSink(Options{URL: binding.URL(path)}, socket)
+		must(err)
+		defer func() { must(sink.Close()) }()
+		lines := make(logLines, 100)
+		sink.Abilities().LogTo(slog.New(slog.NewTextHandler(lines, nil)))
+		deliver := func(size int) sinks.Outcome {
+			payload := make([]byte, size)
+			_, _ = rand.NewChaCha8([32]byte{}).Read(payload) // it always succeeds
+			return sink.Deliver(t.Context(), sinks.Batch{Records: []record.Record{{Payload: payload}}})[0]
+		}
+		deliver(1)
+
+		socket.shrunk.Store(true)
+		if o := deliver(4000); o.Verdict != sinks.Retry {
+			t.Fatalf("got %+v, want a retry", o)
+		}
+		synctest.Wait()
+		if len(lines) != 1 {
+			t.Fatalf("got %d log lines, want one", len(lines))
+		}
+		if line := <-lines; !strings.Contains(line, "level=WARN") || !strings.Contains(line, "MTU may have shrunk") {
+			t.Errorf("got %q, want a warning with the likely cause", line)
+		}
+		socket.shrunk.Store(false)
+		if o := deliver(4000); o.Verdict != sinks.Delivered {
+			t.Errorf("got %+v on the new link", o)
+		}
+	})
+}
 
 // Over any link, from weir's log through a broker to a consumer, every acked record is processed, none is a
 // dead letter, and little is resent.

@@ -15,6 +15,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -26,6 +27,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/wab/record"
@@ -62,6 +64,8 @@ type Sink struct {
 	backlog    backlog
 	needsOrder atomic.Bool  // the last confirm asked for it, or none has come yet
 	confirmed  atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
+
+	log atomic.Pointer[slog.Logger] // for stalls; nil until Abilities.LogTo is called
 
 	dialLock   chan struct{} // lets one caller dial at a time
 	mu         sync.Mutex
@@ -120,6 +124,7 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 		Reconnect:   weida.ReconnectPolicy{Max: redialMax},
 		SendTimeout: set.ConnectTimeout,
 		DialWeb:     web.Dial, WebIsFallback: true, DialFrom: socket,
+		Log: stall.OnlyStallsLater(&s.log),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("weidasink: %w", err)
@@ -133,7 +138,7 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, Forwards: true, Stream: opening.Streams(streamOf),
-		Identity: s.key, Fallback: s.Fallback, Backlog: s.reportBacklog,
+		Identity: s.key, Fallback: s.Fallback, Backlog: s.reportBacklog, LogTo: s.log.Store,
 		PerSender: true, NeedsOrder: s.needsOrder.Load,
 		IgnoresBatchKey: true,
 	}

@@ -3,9 +3,11 @@ package redial
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
@@ -43,7 +45,7 @@ func (s *Peers) sitOut(sl *slot, c *session.Conn, link transport.Watched, heard 
 	probed := make(chan struct{})
 	go func() {
 		defer close(probed)
-		s.probe(ctx, sl, link)
+		s.probe(ctx, sl, c, link)
 	}()
 	defer func() {
 		cancel()
@@ -75,8 +77,8 @@ func (s *Peers) sitOut(sl *slot, c *session.Conn, link transport.Watched, heard 
 }
 
 // probe dials the address of a silent link until ctx is canceled. If the address answers and the
-// link still does not, the peer has restarted or moved, and probe abandons the link.
-func (s *Peers) probe(ctx context.Context, sl *slot, link transport.Watched) {
+// link still does not, the peer has restarted or moved, or the link has stalled, and probe abandons it.
+func (s *Peers) probe(ctx context.Context, sl *slot, c *session.Conn, link transport.Watched) {
 	for attempt := 1; ; attempt++ {
 		limited, cancel := context.WithTimeout(ctx, attemptTimeout(attempt, link.Stats().RTT))
 		fresh, err := s.dialler.dialLink(limited, sl.addr, s)
@@ -86,6 +88,10 @@ func (s *Peers) probe(ctx context.Context, sl *slot, link transport.Watched) {
 		}
 		if _, final := permanentFailure(err, sl.addr.Pinned); err == nil || final {
 			if !link.Ping(ctx) && ctx.Err() == nil {
+				if err == nil && c.Link.Err() == nil {
+					remote := fmt.Sprint(c.Link.Info().Remote)
+					s.Host.Options.Log.Warn(stall.Replaced, "remote", remote, "reason", stall.ReplacedReason)
+				}
 				link.Abandon()
 			}
 		}

@@ -135,6 +135,9 @@ func (d *Daemon) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 	}
 	able := sinks.AbilitiesOf(sink)
 	d.sources.Downstream.Add(able, d.wab.Instance())
+	if able.LogTo != nil {
+		able.LogTo(v.log)
+	}
 	if able.Backlog != nil {
 		able.Backlog(0) // an edge connects at its first report; the next status has the figure
 	}
