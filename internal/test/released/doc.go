@@ -5,7 +5,7 @@
 //
 // Each directory in testdata was written by the binaries of the commit in its name, and its want.json has
 // what they then read from it. Tests open a copy and expect the same ids and bytes: those of this package
-// for broker, of cmd/weida for backup, of cmd/weir/internal/history for history, and of
+// for broker, of cmd/weida for backup and connected, of cmd/weir/internal/history for history, and of
 // cmd/weir/internal/cli for the rest.
 //
 //	plain      two shards after SIGKILL: sealed and active segments, a cursor inside a segment, dead letters,
@@ -27,6 +27,7 @@
 //	broker     a queue's journal, with attempts and the ids of settled messages; later ones have a
 //	           checkpoint, times of arrival, and origins
 //	backup     a cluster's backup of such a queue, with a message in two parts
+//	connected  a cluster's backup of an empty queue with three connectors, one with a password
 //
 // cmd/weir/e2e/durability/testdata/golden has one more directory for each version of a segment.
 //

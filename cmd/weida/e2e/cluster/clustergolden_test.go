@@ -10,11 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
@@ -56,6 +58,33 @@ func TestClusterRestoresGoldenBackup(t *testing.T) {
 	if header != `{"version":1,`+oldHeader[1:] || !bytes.Equal(records, oldRecords) {
 		t.Errorf("the new backup has %s and %d bytes, the golden one %s and %d", header, len(records), oldHeader,
 			len(oldRecords))
+	}
+}
+
+// The connectors in a release's backup are restored with every setting and their logins.
+func TestClusterRestoresGoldenConnectors(t *testing.T) {
+	testtier.Full(t)
+	t.Parallel()
+	const golden = "../../../../internal/test/released/testdata/879474ad-connected"
+	// The restored connectors start at once, so they get a port that belongs to this test.
+	address := []byte(testaddr.Reserve(t))
+	read := func(name string) []byte {
+		text, err := os.ReadFile(filepath.Join(golden, name))
+		weidatest.Succeed(t, err)
+		return regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAll(text, address)
+	}
+	saved := t.TempDir()
+	weidatest.Succeed(t, os.CopyFS(saved, os.DirFS(filepath.Join(golden, "saved"))))
+	const file = "%2Fq.connectors.json"
+	weidatest.Succeed(t, os.WriteFile(filepath.Join(saved, file), read("saved/"+file), 0o600))
+	var want, got struct{ Connectors []map[string]any }
+	weidatest.Succeed(t, json.Unmarshal(read("want.json"), &want))
+
+	s := idleSite(t)
+	s.must("cluster", "restore", saved)
+	s.get("/api/v1/backup/connectors", &got.Connectors)
+	if len(got.Connectors) != 3 || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

@@ -458,7 +458,8 @@ def broker(w):
     w.keep("queue")
 
 
-def backup(w):
+def start_cluster(w: Work) -> str:
+    """Starts three nodes, and returns the flag that names the first one's admin socket."""
     nodes = {f"n{i}": f"127.0.0.1:{free_port()}" for i in (1, 2, 3)}
     keys = [w.run(f"weida identity --identity {n}/identity").decode().strip() for n in nodes]
     for n, address in nodes.items():
@@ -468,7 +469,11 @@ def backup(w):
             f'seeds = {json.dumps(list(nodes.values()))}\npeers = {json.dumps(keys)}\nmax_store = "8GB"\n')
     for p in [w.start(f"weida broker run --config {n}.toml") for n in nodes]:
         p.stdout.readline()
-    admin = "--admin n1/admin.sock"
+    return "--admin n1/admin.sock"
+
+
+def backup(w):
+    admin = start_cluster(w)
     address = w.run(f"weida queue create /q --consume * {admin}").decode().split()[0]
     fill_queue(w, address, admin)
     w.run("weida request --framing raw", address, stdin=b"a message in two parts " * 50_000)
@@ -478,10 +483,28 @@ def backup(w):
     w.keep("saved")
 
 
+def connected(w: Work) -> None:
+    admin = start_cluster(w)
+    w.run(f"weida queue create /q {admin}")
+    (w.dir / "password").write_text('not a "secret" <ü>\n')
+    for flags in (
+        f"feed --from mqtt://user@127.0.0.1:{w.port}/sensors/# --password-file password --max-message-bytes 2048",
+        f"out --to zmq://127.0.0.1:{w.port}/push --lossy --convert topic-frame --max-in-flight 4",
+        f"in --from nng://127.0.0.1:{w.port}/pull --lossy --listen --max-connections 3",
+    ):
+        w.run(f"weida connector create {flags} --queue /q --wait 0 {admin}")
+    w.run(f"weida cluster backup saved {admin}")
+    reply = subprocess.run(
+        ["curl", "-fsS", "--unix-socket", "n1/admin.sock", "http://localhost/api/v1/backup/connectors"],
+        cwd=w.dir, stdout=subprocess.PIPE, check=True, timeout=60)
+    w.want["connectors"] = json.loads(reply.stdout)
+    w.keep("saved")
+
+
 def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
-    known = {f.__name__: f for f in (*makers, balanced, retained, forwarded, subscribed)}
+    known = {f.__name__: f for f in (*makers, balanced, retained, forwarded, subscribed, connected)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
         golden.mkdir()
