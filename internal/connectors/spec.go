@@ -85,6 +85,22 @@ func (s *Spec) ReceivesFromSocket() bool {
 	return err == nil && p.socket != nil && s.From != ""
 }
 
+// Effective returns a valid s with its defaults filled in, so that specs that mean the same are equal.
+func (s *Spec) Effective() Spec {
+	inFlight := serverInFlight
+	if p, err := s.plan(); err == nil && p.socket != nil {
+		inFlight = socketInFlight
+	}
+	e := *s
+	e.Convert = cmp.Or(s.Convert, ConvertLabels)
+	e.MaxInFlight = cmp.Or(s.MaxInFlight, inFlight)
+	e.MaxConnections = cmp.Or(s.MaxConnections, DefaultMaxConnections)
+	if s.ReceivesFromSocket() {
+		e.MaxMessageBytes = cmp.Or(s.MaxMessageBytes, DefaultSocketBytes)
+	}
+	return e
+}
+
 // plan says how to reach the other side. Either open or socket is set.
 type plan struct {
 	open   func(ctx context.Context, client string) (connector.Remote, error)

@@ -137,6 +137,11 @@ func (n *Node) Restore(ctx context.Context, from io.Reader) error {
 		return fmt.Errorf("%w: not a backup file: %w", ErrSpec, err)
 	}
 	spec := header.Spec
+	if to := n.queue(spec.DeadLetter); spec.DeadLetter != "" && (to == nil || to.Deleting) {
+		// If the user created it instead, a later restore would skip its messages.
+		return fmt.Errorf("queue %s: %w: its dead-letter queue %s does not exist; restore that queue first",
+			spec.Path, ErrSpec, spec.DeadLetter)
+	}
 	if err := n.check(&spec); err != nil {
 		return err
 	}
@@ -206,7 +211,7 @@ func (n *Node) restoreRecords(ctx context.Context, q Queue, r *bufio.Reader) err
 			_, err = io.ReadFull(r, record)
 		}
 		if err != nil {
-			return fmt.Errorf("the backup is damaged: %w", err)
+			return fmt.Errorf("%w: the backup is damaged: %w", ErrSpec, err)
 		}
 		space -= int64(len(record))
 		if space < 0 {

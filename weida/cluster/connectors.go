@@ -75,13 +75,14 @@ func (n *Node) CreateConnector(ctx context.Context, spec ConnectorSpec) error {
 	return n.commit(ctx, connectorPrefix+spec.Name, func() (any, error) {
 		generation, all := n.seen()+1, n.connectors()
 		for _, c := range all {
-			if c.Spec == spec { // a repeated request, or the reply to an earlier attempt was lost
-				return c, nil
+			if c.Spec.Name != spec.Name {
+				continue
 			}
-			if c.Spec.Name == spec.Name {
+			if (*connectors.Spec)(&c.Spec).Effective() != (*connectors.Spec)(&spec).Effective() {
 				return nil, fmt.Errorf("connector %s: %w with other settings: change it with weida connector set",
 					spec.Name, ErrExists)
 			}
+			return c, nil // a repeated request, or the reply to an earlier attempt was lost
 		}
 		if len(all) >= maxConnectors {
 			return nil, invalid("too many connectors")

@@ -37,6 +37,8 @@ const (
 
 	defaultMaxBytes = 64 << 20
 	defaultReplicas = 3
+	// defaultMaxUnsettled is the default of broker.Config.MaxUnsettled for every consumer but a hub.
+	defaultMaxUnsettled = 256
 	// maxQueues bounds the queues of a cluster.
 	maxQueues = 1000
 )
@@ -227,7 +229,7 @@ func differences(a, b Spec) (keys []string) {
 	for key, same := range map[string]bool{
 		"replicas":        a.Replicas == b.Replicas,
 		"max_bytes":       a.MaxBytes == b.MaxBytes,
-		"max_unsettled":   a.MaxUnsettled == b.MaxUnsettled,
+		"max_unsettled":   cmp.Or(a.MaxUnsettled, defaultMaxUnsettled) == cmp.Or(b.MaxUnsettled, defaultMaxUnsettled),
 		"max_attempts":    a.MaxAttempts == b.MaxAttempts,
 		"dead_letter":     a.DeadLetter == b.DeadLetter,
 		"known_ids":       cmp.Or(a.KnownIDs, broker.DefaultWindow) == cmp.Or(b.KnownIDs, broker.DefaultWindow),
@@ -411,10 +413,20 @@ func (n *Node) awaitSeq(ctx context.Context, seq uint64) error {
 func (n *Node) Drain(ctx context.Context, name string) error {
 	m, exists := n.member(name)
 	if !exists {
-		return fmt.Errorf("there is no node %s", name)
+		return n.noSuchNode(name)
 	}
 	m.Draining = true
 	return n.commit(ctx, nodePrefix+name, func() (any, error) { return m, nil })
+}
+
+// noSuchNode returns the error for a name that is not in this node's list, which it may not have read yet.
+func (n *Node) noSuchNode(name string) error {
+	select {
+	case <-n.loaded:
+		return fmt.Errorf("%w: there is no node %s", ErrNotFound, name)
+	default:
+		return unavailable(errors.New("this node has not read the list of nodes yet"))
+	}
 }
 
 // electionTimeout allows a Raft group several attempts to elect a leader.
@@ -435,7 +447,10 @@ func (n *Node) Remove(ctx context.Context, name string) error {
 	}
 	err = n.engine.RemoveServer(ctx, name)
 	_, listed := n.member(name)
-	interrupted := listed && errors.Is(err, replication.ErrNotMember) // an earlier removal got only this far
+	if !listed && errors.Is(err, replication.ErrNotMember) {
+		return fmt.Errorf("%w: %w", ErrNotFound, err)
+	}
+	interrupted := errors.Is(err, replication.ErrNotMember) // an earlier removal got only this far
 	if err != nil && !interrupted {
 		return err
 	}

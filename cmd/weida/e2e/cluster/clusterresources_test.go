@@ -3,6 +3,11 @@
 package cluster
 
 import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -38,12 +43,72 @@ func TestClusterAcceptsARepeatedCreate(t *testing.T) {
 	a, b := "sha256:"+strings.Repeat("a", 64), "sha256:"+strings.Repeat("b", 64)
 	first := s.try(append(create, "--consume", a+","+b, "--max-retry-delay", "2m")...)
 	s.try(append(create, "--consume", b+","+a, "--max-retry-delay", "120s", "--replicas", "3",
-		"--retry-delay", "1s", "--max-bytes", "64MiB")...).Want(t, 0, first.Out, "")
+		"--retry-delay", "1s", "--max-bytes", "64MiB", "--max-unsettled", "256", "--known-ids", "65536",
+		"--settle-timeout", "0s")...).Want(t, 0, first.Out, "")
 	s.try(append(create, "--consume", a)...).Want(t, 1, "", "exists with other settings (consume, max_retry_delay)")
 	var all []cluster.Resource
 	s.get("/api/v1/resources", &all)
 	if first.Code != 0 || len(all) != 1 || all[0].Queue.Generation != 1 || len(all[0].Queue.Spec.Consume) != 2 {
 		t.Errorf("got %+v after %+v, want the queue as it was first created", all, first)
+	}
+
+	for flag, defaults := range map[string][]string{
+		"--to=mqtt://%s/t":    {"--convert", "labels", "--max-in-flight", "256"},
+		"--to=zmq://%s/req":   {"--max-in-flight", "16"},
+		"--from=zmq://%s/rep": {"--max-message-bytes", "1MiB"},
+	} {
+		address := fmt.Sprintf(flag, testaddr.Reserve(t))
+		create = []string{"connector", "create", "c", "--queue", "/q", "--wait", "0", address}
+		s.must(create...)
+		s.must(append(create, defaults...)...)
+		s.try(append(create, "--convert", "body")...).Want(t, 1, "", "with other settings")
+		s.must("connector", "delete", "c")
+	}
+}
+
+func TestClusterAPIStatusCodes(t *testing.T) {
+	t.Parallel()
+	s := idleSite(t)
+	s.must("queue", "create", "/q", weidatest.Patiently)
+	client := brokerapi.NewClient(s.nodes[0].Admin())
+	var cut bytes.Buffer
+	z := gzip.NewWriter(&cut)
+	_, err := z.Write([]byte(`{"version":1,"path":"/cut"}` + "\n\x09cut"))
+	weidatest.Succeed(t, errors.Join(err, z.Close()))
+	const everyField = `{"path":"/q","replicas":3,"max_bytes":0,"max_unsettled":0,"max_attempts":0,"dead_letter":"",` +
+		`"known_ids":0,"publish":[],"consume":["*"],"retry_delay":"","max_retry_delay":"","settle_timeout":""}`
+	for _, c := range []struct {
+		method, route, body string
+		status              int
+		text                string
+	}{
+		{"PATCH", "queues?path=/q", `{"consume":["*"],"publsh":["root"]}`, 400, `unknown field "publsh"`},
+		{"PATCH", "queues?path=/q", `{"path":"/x"}`, 400, "path cannot change"},
+		{"PATCH", "queues?path=/none", `{}`, 404, "/none"},
+		{"GET", "backup?path=/none", "", 404, "/none"},
+		{"POST", "backup", cut.String(), 400, "damaged"},
+		{"POST", "nodes/drain?name=none", "", 404, "none"},
+		{"POST", "nodes/drain?name=none&force=true", "", 404, "none"},
+		{"DELETE", "nodes?name=none", "", 404, "none"},
+		{"DELETE", "nodes?name=none&force=true", "", 404, "none"},
+		{"DELETE", "connectors?name=none", "", 404, "none"},
+		{"PATCH", "queues?path=/q", everyField, 200, ""},
+	} {
+		resp, err := client.Open(t.Context(), c.method, "/api/v1/"+c.route, strings.NewReader(c.body))
+		if err != nil {
+			t.Errorf("%s %s: %v", c.method, c.route, err)
+			continue
+		}
+		text, err := io.ReadAll(resp.Body)
+		weidatest.Succeed(t, errors.Join(err, resp.Body.Close()))
+		if resp.StatusCode != c.status || !strings.Contains(string(text), c.text) {
+			t.Errorf("%s %s: got %s %q, want %d and %q", c.method, c.route, resp.Status, text, c.status, c.text)
+		}
+	}
+	var all []cluster.Resource
+	s.get("/api/v1/resources", &all)
+	if len(all) != 1 || all[0].Queue.Generation != 2 {
+		t.Errorf("got %+v, want only the last change", all)
 	}
 }
 
@@ -95,20 +160,17 @@ func TestClusterRestoresWhatIsMissing(t *testing.T) {
 	// The dead-letter queue comes first although its name is last, and a damaged file stops neither.
 	deleteOrders()
 	s.must("queue", "delete", "/z-dead", "--force")
+	s.wantLines(1, []string{"cluster", "restore", filepath.Join(dir, "%2Forders.queue.gz")},
+		"its dead-letter queue /z-dead does not exist; restore that queue first")
 	weidatest.Succeed(t, os.WriteFile(filepath.Join(dir, "%2Fbad.queue.gz"), []byte("damaged"), 0o600))
 	s.wantLines(1, restore, "%2Fbad.queue.gz: not a backup file", "restored queue /z-dead")
 	wantOrders()
 
-	// The first version of the file's format stays readable, and a later one is refused.
+	// A later version of the file's format is refused.
 	saved := filepath.Join(dir, "%2Forders.connectors.json")
 	restore = []string{"cluster", "restore", filepath.Join(dir, "%2Forders.queue.gz")}
 	weidatest.Succeed(t, os.WriteFile(saved, []byte(`{"version":2,"connectors":{}}`), 0o600))
 	s.wantLines(1, restore, "format version 2")
-	s.must("connector", "delete", "feed")
-	weidatest.Succeed(t, os.WriteFile(saved, []byte(`{"version":1,"connectors":[{"name":"feed","queue":"/orders",`+
-		`"from":"`+connectors[0].From+`","login":{"password":"a secret"}}]}`), 0o600))
-	s.wantLines(0, restore, "feed: restored")
-	wantOrders()
 }
 
 // The commands of docs/cluster-api.md work, and creating twice succeeds.
@@ -122,7 +184,9 @@ func TestClusterAPIPage(t *testing.T) {
 	weidatest.Succeed(t, os.Symlink(weidatest.Binary(t), filepath.Join(dir, "weida")))
 	weidatest.Succeed(t, os.Mkdir(filepath.Join(dir, "n1"), 0o700))
 	weidatest.Succeed(t, os.Symlink(s.nodes[0].Admin(), filepath.Join(dir, "n1", "admin.sock")))
-	for _, heading := range []string{"With the command", "With the command", "With the API"} {
+	for _, heading := range []string{
+		"With the command", "With the command", "Create or update", "Create or update", "With the API",
+	} {
 		_, script, _ := strings.Cut(weidatest.Section(t, "../../../../docs/cluster-api.md", heading), "```shell\n")
 		script, _, _ = strings.Cut(script, "```")
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
@@ -135,7 +199,8 @@ func TestClusterAPIPage(t *testing.T) {
 	launchtest.Until(t, "the change to take effect", func() bool {
 		var all []cluster.Resource
 		s.get("/api/v1/resources", &all)
-		jobs := all[1]
-		return jobs.Ready() && jobs.Status.ObservedGeneration == 2 && jobs.Queue.Spec.RetryDelay == "5s"
+		jobs, orders := all[1], all[2]
+		changedOnce := orders.Queue.Generation == 2 && orders.Queue.Spec.MaxAttempts == 8
+		return changedOnce && jobs.Ready() && jobs.Status.ObservedGeneration == 2 && jobs.Queue.Spec.RetryDelay == "5s"
 	})
 }

@@ -189,11 +189,16 @@ func (n *node) routes(local bool) http.Handler {
 		if !decode(w, r, &changes) {
 			return
 		}
-		writeResult(
-			w,
-			n.node.Set(r.Context(), r.FormValue("path"),
-				func(s *cluster.Spec) error { return json.Unmarshal(changes, s) }),
-		)
+		path := r.FormValue("path")
+		writeResult(w, n.node.Set(r.Context(), path, func(s *cluster.Spec) error {
+			if err := decodeKnown(bytes.NewReader(changes), s); err != nil {
+				return err
+			}
+			if s.Path != path {
+				return errors.New("its path cannot change")
+			}
+			return nil
+		}))
 	})
 	mux.HandleFunc("DELETE /api/v1/queues", func(w http.ResponseWriter, r *http.Request) {
 		writeResult(w, n.node.Delete(r.Context(), r.FormValue("path")))
@@ -225,9 +230,7 @@ func (n *node) routes(local bool) http.Handler {
 			return
 		}
 		writeResult(w, n.node.SetConnector(r.Context(), r.FormValue("name"), func(s *cluster.ConnectorSpec) error {
-			d := json.NewDecoder(bytes.NewReader(changes))
-			d.DisallowUnknownFields()
-			return d.Decode(s)
+			return decodeKnown(bytes.NewReader(changes), s)
 		}))
 	})
 	mux.HandleFunc("GET /api/v1/backup/connectors",
@@ -235,24 +238,52 @@ func (n *node) routes(local bool) http.Handler {
 	mux.HandleFunc("DELETE /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
 		writeResult(w, n.node.DeleteConnector(r.Context(), r.FormValue("name")))
 	})
-	mux.HandleFunc("GET /api/v1/backup", func(w http.ResponseWriter, r *http.Request) {
-		if err := n.node.Backup(r.Context(), r.FormValue("path"), w); err != nil {
-			n.log.Error("a backup has failed", "queue", r.FormValue("path"), "error", err)
-			panic(http.ErrAbortHandler) // so that the client can tell that the backup is incomplete
-		}
-	})
+	mux.HandleFunc("GET /api/v1/backup", n.backup)
 	mux.HandleFunc("POST /api/v1/backup",
 		func(w http.ResponseWriter, r *http.Request) { writeResult(w, n.node.Restore(r.Context(), r.Body)) })
 	return mux
 }
 
+// backup answers with the backup of the queue ?path.
+func (n *node) backup(w http.ResponseWriter, r *http.Request) {
+	knowsQueues := n.admin.ready.Load()
+	body := &notingWriter{to: w}
+	err := n.node.Backup(r.Context(), r.FormValue("path"), body)
+	switch {
+	case err == nil:
+	case errors.Is(err, cluster.ErrNotFound) && !knowsQueues:
+		writeResult(w, errors.New("this node is starting or stopping"))
+	case !body.written:
+		writeResult(w, err)
+	default:
+		n.log.Error("a backup has failed", "queue", r.FormValue("path"), "error", err)
+		panic(http.ErrAbortHandler) // so that the client can tell that the backup is incomplete
+	}
+}
+
+// notingWriter notes whether a response has begun, after which its status cannot change.
+type notingWriter struct {
+	to      io.Writer
+	written bool
+}
+
+func (w *notingWriter) Write(p []byte) (int, error) {
+	w.written = true
+	return w.to.Write(p)
+}
+
 // maxResource bounds the JSON of a resource.
 const maxResource = 1 << 20
 
-func decode(w http.ResponseWriter, r *http.Request, into any) bool {
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxResource))
+// decodeKnown refuses unknown fields, because a mistyped permission would leave a queue open.
+func decodeKnown(r io.Reader, into any) error {
+	d := json.NewDecoder(r)
 	d.DisallowUnknownFields()
-	if err := d.Decode(into); err != nil {
+	return d.Decode(into)
+}
+
+func decode(w http.ResponseWriter, r *http.Request, into any) bool {
+	if err := decodeKnown(http.MaxBytesReader(w, r.Body, maxResource), into); err != nil {
 		httpadmin.Text(w, http.StatusBadRequest, err.Error()+"\n")
 		return false
 	}

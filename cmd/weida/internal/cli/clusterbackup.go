@@ -38,6 +38,9 @@ type savedConnectors struct {
 
 const connectorsVersion = 1
 
+// maxReasonBytes limits the text of a node's error.
+const maxReasonBytes = 4096
+
 // connectorsFile returns the name of the file that belongs to a queue's backup file.
 func connectorsFile(queueFile string) string {
 	return strings.TrimSuffix(queueFile, backupSuffix) + connectorsSuffix
@@ -108,7 +111,8 @@ func backupQueue(ctx context.Context, client *brokerapi.Client, path, file strin
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	if resp.StatusCode != http.StatusOK {
-		return errors.New(resp.Status)
+		reason, _ := io.ReadAll(io.LimitReader(resp.Body, maxReasonBytes)) // the status is enough without it
+		return fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(reason))
 	}
 	return replaceFile(file, resp.Body)
 }
