@@ -82,8 +82,8 @@ func TestClusterAPIStatusCodes(t *testing.T) {
 		status              int
 		text                string
 	}{
-		{"PATCH", "queues?path=/q", `{"consume":["*"],"publsh":["root"]}`, 400, `unknown field "publsh"`},
-		{"PATCH", "queues?path=/q", `{"path":"/x"}`, 400, "path cannot change"},
+		{"PATCH", "queues?path=/q", `{"path":"/q","publsh":["root"]}`, 400, `["publsh"] cannot be set`},
+		{"PATCH", "queues?path=/q", `{"path":"/x"}`, 400, `["path"] cannot be set`},
 		{"PATCH", "queues?path=/none", `{}`, 404, "/none"},
 		{"GET", "backup?path=/none", "", 404, "/none"},
 		{"POST", "backup", cut.String(), 400, "damaged"},
@@ -93,6 +93,7 @@ func TestClusterAPIStatusCodes(t *testing.T) {
 		{"DELETE", "nodes?name=none&force=true", "", 404, "none"},
 		{"DELETE", "connectors?name=none", "", 404, "none"},
 		{"PATCH", "queues?path=/q", everyField, 200, ""},
+		{"PATCH", "queues?path=/q", `{"max_unsettled":7,"comment":"ignored"}`, 200, ""},
 	} {
 		resp, err := client.Open(t.Context(), c.method, "/api/v1/"+c.route, strings.NewReader(c.body))
 		if err != nil {
@@ -107,8 +108,8 @@ func TestClusterAPIStatusCodes(t *testing.T) {
 	}
 	var all []cluster.Resource
 	s.get("/api/v1/resources", &all)
-	if len(all) != 1 || all[0].Queue.Generation != 2 {
-		t.Errorf("got %+v, want only the last change", all)
+	if len(all) != 1 || all[0].Queue.Generation != 3 || all[0].Queue.Spec.MaxUnsettled != 7 {
+		t.Errorf("got %+v, want only the last two changes", all)
 	}
 }
 

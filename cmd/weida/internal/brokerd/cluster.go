@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -190,15 +191,16 @@ func (n *node) routes(local bool) http.Handler {
 			return
 		}
 		path := r.FormValue("path")
-		writeResult(w, n.node.Set(r.Context(), path, func(s *cluster.Spec) error {
-			if err := decodeKnown(bytes.NewReader(changes), s); err != nil {
-				return err
-			}
-			if s.Path != path {
-				return errors.New("its path cannot change")
-			}
-			return nil
-		}))
+		ignored, hasSettings := ignoredFields(changes, path)
+		if len(ignored) > 0 && !hasSettings {
+			httpadmin.Text(w, http.StatusBadRequest, fmt.Sprintf("%q cannot be set, so nothing would change\n", ignored))
+			return
+		}
+		if len(ignored) > 0 { // scripts may rely on the rest being applied
+			n.log.Warn("a change of a queue has fields that cannot be set", "queue", path, "ignored", ignored)
+		}
+		apply := func(s *cluster.Spec) error { return json.Unmarshal(changes, s) }
+		writeResult(w, n.node.Set(r.Context(), path, apply))
 	})
 	mux.HandleFunc("DELETE /api/v1/queues", func(w http.ResponseWriter, r *http.Request) {
 		writeResult(w, n.node.Delete(r.Context(), r.FormValue("path")))
@@ -280,6 +282,27 @@ func decodeKnown(r io.Reader, into any) error {
 	d := json.NewDecoder(r)
 	d.DisallowUnknownFields()
 	return d.Decode(into)
+}
+
+// ignoredFields returns the fields of a change that are no settings of the queue at path, and whether it has others.
+func ignoredFields(changes json.RawMessage, path string) (ignored []string, hasSettings bool) {
+	var fields map[string]json.RawMessage
+	_ = json.Unmarshal(changes, &fields) // applying the change reports what is not an object
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		alone, _ := json.Marshal(map[string]any{name: nil}) // it cannot fail
+		switch {
+		case strings.EqualFold(name, "path"):
+			var named string
+			if json.Unmarshal(fields[name], &named) != nil || named != path {
+				ignored = append(ignored, name)
+			}
+		case decodeKnown(bytes.NewReader(alone), new(cluster.Spec)) != nil:
+			ignored = append(ignored, name)
+		default:
+			hasSettings = true
+		}
+	}
+	return ignored, hasSettings
 }
 
 func decode(w http.ResponseWriter, r *http.Request, into any) bool {
