@@ -245,7 +245,7 @@ func TestStatusScreen(t *testing.T) {
 	}
 	for _, part := range []string{
 		"Records are being accepted", "1 record is parked", "weir deadletter", "backlog       0 records",
-		"dead letters  0 dead, 1 parked", "is not a dead letter", "quarantine    0 reports",
+		"dead letters  0 dead, 1 parked", "parked: still retried", "quarantine    0 reports",
 		"file system", "SHARD", "FSYNC P50", "1 record acked",
 	} {
 		if !strings.Contains(out, part) {

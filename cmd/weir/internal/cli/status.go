@@ -227,7 +227,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	fmt.Fprintf(w, "dead letters\t%d dead, %d parked; %s of %s", queue.Records-parked, parked, humanSize(queue.Bytes),
 		humanSize(queue.MaxBytes))
 	if parked > 0 { // scripts look for the start of the line
-		fmt.Fprint(w, "; a parked record is not a dead letter, and is retried")
+		fmt.Fprint(w, " (parked: still retried)")
 	}
 	fmt.Fprintln(w)
 	fmt.Fprintf(w, "quarantine\t%s, %s; %s\n", units.Count(st.Quarantine.Reports, "report"),
