@@ -30,7 +30,9 @@ echo "weida vectors, Python:"
 "${conformance[@]}" run -weida -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
 .venv/bin/python -m pytest "$@"
 go test -vet=off -count=1 -run '^TestPython$' ../../weida/interop -args -python "$PWD/.venv/bin/python"
-for style in blocking asyncio; do
-	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run '^TestConsumerBehaviour$' ../../cmd/weida/e2e/broker \
-		-args "$PWD/.venv/bin/python" "$PWD/tests/consumer.py" $style
-done
+consume() { # STYLE SETUPS
+	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run "^TestConsumerBehaviour\$/$2" ../../cmd/weida/e2e/broker \
+		-args "$PWD/.venv/bin/python" "$PWD/tests/consumer.py" "$1"
+}
+consume blocking '(one_broker|cluster)'
+consume asyncio one_broker # the blocking consumer has run the same code on a cluster

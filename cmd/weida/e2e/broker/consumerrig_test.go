@@ -4,6 +4,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,9 +16,11 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/queue"
 )
 
 const patiently = "--wait=90s"
@@ -175,14 +178,19 @@ func (r *consumerRig) owner() *brokerNode {
 
 // send queues n messages with an instruction, and returns their names, which sort in that order.
 func (r *consumerRig) send(n int, instruction string) (names []string) {
-	var lines strings.Builder
+	ctx, cancel := context.WithTimeout(r.Context(), launch.Timeout)
+	defer cancel()
+	// A node that has just been frozen may not know the outcome of a send. A producer resends under the same id.
+	producer, err := queue.DialProducer(ctx, queue.ProducerOptions{}, r.quic[0])
+	weidatest.Succeed(r.T, err)
 	for range n {
 		r.sent++
 		name := fmt.Sprintf("m%03d", r.sent)
 		names = append(names, name)
-		fmt.Fprintln(&lines, name, instruction)
+		_, err := producer.Send(ctx, queue.Message{Body: []byte(name + " " + instruction)})
+		weidatest.Succeed(r.T, err)
 	}
-	weidatest.Run(r.T, strings.NewReader(lines.String()), "send", "--confirm", r.quic[0]).Want(r.T, 0, "", "")
+	weidatest.Succeed(r.T, producer.Close())
 	return names
 }
 
