@@ -45,9 +45,10 @@ type Record struct {
 	// ID and Start, which is the start of its text, are empty if the record is no longer on the disk.
 	ID    string `json:"id,omitempty"`
 	Start string `json:"start,omitempty"`
-	Sinks []Fate `json:"sinks"`
 	// Stored is when this weir stored it. It is zero if there is no ID.
 	Stored time.Time `json:"stored,omitzero"`
+	// Sinks stays last, because scripts match the text from its states to the end.
+	Sinks []Fate `json:"sinks"`
 
 	place
 	source  record.Source // if there is an ID
