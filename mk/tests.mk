@@ -13,7 +13,8 @@ RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsi
 	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.
-ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft ./weida/zmq
+ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft ./weida/zmq ./sinks/weidasink \
+	./weida/transport/quictransport
 # Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
 TEST_FLAGS := -vet=off -shuffle=on -timeout 60m
 # The compiler and the linker spend less time on garbage; the tests collect it as usual.
