@@ -5,6 +5,7 @@ package unixsocket
 import (
 	"errors"
 	"fmt"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -22,10 +23,18 @@ func newSocket() (int, error) {
 	return fd, nil
 }
 
-// bindPrivate binds the socket and then sets socketMode. This is not a race, because connect(2) is
-// refused until listen(2).
+// umaskMu keeps concurrent calls from restoring each other's umask, which belongs to the whole process.
+var umaskMu sync.Mutex
+
+// bindPrivate creates the socket's file without any permission for other users, and then sets socketMode. A later
+// chmod alone would not do: a connect(2) that has passed its permission check succeeds if listen(2) overtakes it.
 func bindPrivate(fd int, path string) error {
-	if err := unix.Bind(fd, &unix.SockaddrUnix{Name: path}); err != nil {
+	umaskMu.Lock()
+	old := unix.Umask(0o077)
+	err := unix.Bind(fd, &unix.SockaddrUnix{Name: path})
+	unix.Umask(old)
+	umaskMu.Unlock()
+	if err != nil {
 		return fmt.Errorf("unix socket: bind %s: %w", path, err)
 	}
 	if err := unix.Chmod(path, socketMode); err != nil {
