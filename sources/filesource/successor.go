@@ -82,7 +82,9 @@ func inOrderOfWriting(a, b *stream) int {
 func (st *stream) mayBeContinued() bool {
 	// A pattern can match rotated files too, and they count as followed while no file has the plain name.
 	hasSuffix := strings.HasPrefix(st.Name, st.Real+".")
-	hasLeft := st.State == draining || st.State == following && (st.holder == nil || hasSuffix)
+	hasLostName := st.holder == nil || hasSuffix
+	leftUnnoticed := st.State == following && hasLostName
+	hasLeft := st.State == draining || leftUnnoticed
 	return hasLeft && !st.failing && !st.hidden // an error may last, and must not stop the next file
 }
 

@@ -116,7 +116,8 @@ func (p *Plan) countDoubtful(ctx context.Context, s *shard) {
 	var doubtful []record.Source
 	for n := range s.routings {
 		v := s.judge(record.Source(n), s.selected[0].From) // what is proven there is proven for later records
-		if v == gained || v == unrouted || v == unproven && hasPast {
+		lacksProof := v == unproven && hasPast
+		if v == gained || v == unrouted || lacksProof {
 			doubtful = append(doubtful, record.Source(n))
 		}
 	}
