@@ -3,6 +3,11 @@
 //
 // The protocols with a server are in weida/connector and amqp1.go. Those without are in zeromq and nng.go,
 // on top of socket.
+//
+// A connector reconnects 1 s after a failed connection. While a queue is full, it retries with exponential
+// backoff from 5 ms, up to 500 ms for a weida queue and 2 s for a server's queue. It is degraded after two
+// consecutive rejections, where a full queue counts only once the delay has reached 500 ms. A full weida queue
+// degrades it as soon as the delay reaches 500 ms.
 package connectors
 
 import (

@@ -20,7 +20,8 @@
 //	     └──lost or fenced── serve
 //
 // Before a planned handover, the owner stops deliveries, and recalls the leases under which the proxies
-// forward to it (package lease).
+// forward to it (package lease). The preparation takes at most 6 s. A proxy holds a request for 2 s while
+// the queue has no owner, and then refuses it, so that the client retries.
 //
 // Each append is conditional on the stream's last sequence. Once a new owner has appended its
 // fence, the old owner's appends fail, so it cannot confirm anything.

@@ -1,5 +1,8 @@
 // Package brokerd runs the weida broker as a daemon. It covers configuration, startup and shutdown,
 // and the HTTP admin API.
+//
+// A cluster node that has left its cluster, for example because its disk is full or failing, tries to
+// rejoin every 5 s.
 package brokerd
 
 import (
