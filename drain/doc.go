@@ -51,6 +51,9 @@
 // One retrier sends the letters that are due (parking, retrier, retrierdisk). It and the sessions each run
 // in a loop, and take turns at the pacer for each call to the sink.
 //
+// A lane that keeps failing looks for a new record to probe (watch.go). If it is held, it looks at once if the
+// endpoint was accepting until then, and otherwise every 10 s. If it is backing off, it looks every 20 s.
+//
 // # Panics and hangs
 //
 // A panic in the sink counts as a failed attempt. A panic anywhere else stops that loop, which restarts

@@ -1,5 +1,7 @@
 // Package command holds the command-line code that weir and weida share: exit statuses, usage
 // errors, and the config and version commands.
+//
+// If a pipe ends in the middle of a record, EndedBySignal waits 0.1 s for a signal that may have cut it short.
 package command
 
 import (

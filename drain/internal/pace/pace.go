@@ -13,6 +13,10 @@
 // The retry budget (budget.go) limits the retries and probes that skip the backoff. rate.go has the
 // configured rate limits.
 //
+// The load starts at four calls, at most as many after an outage, and doubles while answers stay fast. A
+// timeout halves it. From the second timeout on, the size of a request is halved too. A limit on the size is
+// tried at twice its value, at intervals that grow from a second to a minute.
+//
 // Answers can also be slow, or requests fail, for reasons that have nothing to do with the pace. So
 // whatever slows down checks that this has helped, and speeds up again if it has not.
 package pace
