@@ -15,6 +15,8 @@
 //	whose segment was deleted before the plan   reported in Plan.Missing
 //	that is deleted, damaged or locked later    reported in Result.Problems
 //	that the destination does not accept        the same
+//
+// A replay that yields to the daemon's traffic still sends a few requests every five seconds (yield.go).
 package replay
 
 import (
