@@ -201,6 +201,10 @@ func (q *quota) endRound(now time.Time) {
 		q.gap = q.alikeGap
 		q.alike = tally{}
 		q.sinceRandom = tally{}
+	case factor < 1 && q.gap == 0:
+		// Without a gap, requests come in bursts, which can be refused at a mean rate far below the quota.
+		// A cut from that rate would take many slow rounds to undo, so first see what even spacing does.
+		q.setGap(actual, 1)
 	case factor < 1:
 		q.setGap(actual, factor)
 		q.lastCut = factor

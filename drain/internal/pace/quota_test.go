@@ -112,3 +112,16 @@ func TestASmallSampleDoesNotDisproveRandomRefusals(t *testing.T) {
 		equal(t, "doubts", q.doubts, want)
 	}
 }
+
+func TestBurstsAreSpacedBeforeTheRateIsCut(t *testing.T) {
+	for gap, want := range map[time.Duration]time.Duration{0: 100 * ms, 100 * ms: 200 * ms} {
+		now := time.Unix(1e9, 0)
+		q := quota{gap: gap}
+		q.round = quotaRound{
+			began: now, calls: make([]uint64, 28), sending: 28 * 100 * ms,
+			tally: tally{accepted: 10, refused: 18}, attempts: attemptsIfThrottled,
+		}
+		q.endRound(now)
+		between(t, "gap", q.gap, want-ms, want+ms)
+	}
+}
