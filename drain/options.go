@@ -97,16 +97,18 @@ func (o *Options) Declare(s *setting.Section) {
 		"formats raw and request send immediately, because each record is a request of its own.")
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum batches in flight per shard. 0: adaptive concurrency, which "+
 		"increases while throughput improves. 1: one request at a time, in order for each tenant and "+
-		"signal, except for a record that keeps failing. If the sink's concurrency is set above 1, that batch is "+
-		"sent in parallel.").
+		"signal while no request fails. A record is overtaken at once if it is rejected or denied, and after 10 s "+
+		"of other failures, even in an outage. If the sink's concurrency is set above 1, that batch is sent in "+
+		"parallel.").
 		Formerly(4).Between(0, wab.MaxMarks)
 	s.Bool("never_overtake", &o.NeverOvertake, "Strict ordering: a record is sent only after all earlier records of "+
 		"its shard are delivered. A record that the endpoint does not accept blocks its shard until you run "+
-		"`weir drain set-aside`. Implies max_in_flight = 1. With order_key, it applies to each key instead: a final "+
+		"`weir drain set-aside`. Implies max_in_flight = 1. With order_key, it applies to each key instead: a "+
 		"dead letter blocks its key until you requeue or drop it.")
 	s.Text("order_key", &o.OrderKey, "", "Field whose value groups the records that must arrive in order, like "+
-		"{.order}. Different keys are sent in parallel, and a failing record blocks only its own key, until it is "+
-		"delivered, dropped or final. Records without the field are unordered. Empty: no key.")
+		"{.order}. Different keys are sent in parallel. A failing record blocks its key until it is delivered, "+
+		"dropped or dead. With never_overtake, a dead letter still blocks its key. Records "+
+		"without the field are unordered. Empty: no key.")
 	s.Time("max_age", &o.MaxAge, 0, "Records that wait longer than this are dropped and counted as "+
 		"expired. Time before weir last started does not count, because the clock may have changed. 0: records "+
 		"never expire.")

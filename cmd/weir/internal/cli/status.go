@@ -388,9 +388,10 @@ func newDrain(s streams) *cobra.Command {
 func newDrainSetAside(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set-aside ID", Short: "Move a record that blocks delivery to the dead-letter queue",
-		Long: "With drain.never_overtake, a failing record blocks all later records of its shard, and weir status " +
-			"shows its id. This command makes the record a dead letter, so that delivery continues. An id prefix " +
-			"is enough.",
+		Long: "Makes a dead letter of a failing record that is still in the WAL, so that delivery continues. Such a " +
+			"record blocks its shard with drain.never_overtake, or its key with drain.order_key, and weir status " +
+			"shows its id. With both settings, the key continues only when you also drop the dead letter. For a " +
+			"record that is already in the dead-letter queue, use weir deadletter drop. An id prefix is enough.",
 		Example: "  weir drain set-aside 5feceb66ffc8",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -155,11 +155,11 @@ var sinkSeries = []seriesDef{
 	{"weir_retried_records_total", "Records that were resent, counted once per retry.", []string{"shard"}},
 	{
 		"weir_dead_lettered_records_total",
-		"Records moved from the log to the dead-letter queue (DLQ), parked or final.",
+		"Records moved from the log to the dead-letter queue (DLQ), parked or dead.",
 		[]string{"shard"},
 	},
 	{
-		"weir_final_dead_letters_total", "Records that became final dead letters, at once or after they were parked.",
+		"weir_final_dead_letters_total", "Records that became dead letters, at once or after they were parked.",
 		[]string{"shard"},
 	},
 	{"weir_stuck_keys", "Order keys whose first record has failed, so that their later records wait.", nil},
