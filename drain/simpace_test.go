@@ -94,6 +94,7 @@ func (s *sim) confirmed() int {
 }
 
 func forEachPaceCase(t *testing.T, run func(*testing.T, paceCase, *sim) simResult) {
+	testtier.Extended(t)
 	t.Parallel()
 	for i, c := range paceCases() {
 		t.Run(c.name, func(t *testing.T) {

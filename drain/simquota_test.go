@@ -204,6 +204,7 @@ func (c quotaCase) checkPromise(t *testing.T, seed uint64) simResult {
 }
 
 func TestQuotas(t *testing.T) {
+	testtier.Extended(t)
 	t.Parallel()
 	for i, c := range quotaCases() {
 		switch {
