@@ -20,6 +20,12 @@ func (c *Config) orderKeyOf(s *Sink) field.Template {
 	return key
 }
 
+// orderKeyMissesDetails is like Sink.missesDetails, for the order key of s.
+func (c *Config) orderKeyMissesDetails(s *Sink, in *Source) bool {
+	key := c.orderKeyOf(s)
+	return key.Names("file") || in.file().Container && key.NeedsDetails()
+}
+
 // MissingInOrderKey returns the fields of the order key of s that a pushed record lacks.
 func (c *Config) MissingInOrderKey(s *Sink, r *record.Record) []string {
 	pushed := *r

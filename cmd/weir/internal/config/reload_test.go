@@ -160,3 +160,27 @@ func TestALabelNeedsARestartOnlyIfItsValueIsNotStored(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOrderKeyNeedsARestartIfItsValueIsNotStored(t *testing.T) {
+	const source = "source.file.paths = ['/a']\n"
+	for _, layout := range []string{
+		"[drain]\n%s\n[sink]\n%s", "[drain]\n%s\n[[sink]]\n%s",
+		"[sink.drain]\n%s\n[sink]\n%s", "[[sink]]\n%[2]s\n[sink.drain]\n%[1]s",
+	} {
+		with := func(drain string) Config {
+			return mustLoadText(t, source+fmt.Sprintf(layout, drain, "type = 'http'\nhttp.url = 'http://127.0.0.1:1'"))
+		}
+		for key, waits := range map[string]bool{"{file}": true, "{.order}": false} {
+			running := with("")
+			u, err := running.UpdateTo(with("never_overtake = true\norder_key = '" + key + "'"))
+			if err != nil || (len(u.NeedRestart) > 0) != waits {
+				t.Fatalf("%q with %s: %q need a restart, error %v", layout, key, u.NeedRestart, err)
+			}
+			// Without its key, never_overtake would mean strict order.
+			got := u.Config.DrainOf(u.Config.AllSinks()[0])
+			if got.NeverOvertake == waits || (got.OrderKey == key) == waits {
+				t.Errorf("%q with %s: runs with order_key %q and never_overtake %v", layout, key, got.OrderKey, got.NeverOvertake)
+			}
+		}
+	}
+}

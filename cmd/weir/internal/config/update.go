@@ -42,20 +42,42 @@ func (c *Config) UpdateTo(next Config) (Update, error) {
 
 // keysThatNeedDetails returns the changed keys of a sink that now needs the file or the pod of lines, which the
 // running file source does not store. They all wait for the restart, because a sink's keys depend on each other.
-func (c *Config) keysThatNeedDetails(changed []string) []string {
+func (c *Config) keysThatNeedDetails(changed []string) (keys []string) {
+	sinkMisses := c.someSinkMissesDetails((*Sink).missesDetails)
+	orderKeyMisses := c.someSinkMissesDetails(c.orderKeyMissesDetails)
+	var prefixes []string
+	if orderKeyMisses {
+		prefixes = append(prefixes, "drain.")
+	}
+	switch {
+	case !sinkMisses && !orderKeyMisses:
+		return nil
+	case len(c.Sinks) > 0:
+		keys = []string{"sink"} // as for any other key of a [[sink]] that needs a restart
+	default:
+		prefixes = append(prefixes, "sink."+c.AllSinks()[0].Type+".")
+		if orderKeyMisses {
+			prefixes = append(prefixes, "sink.drain.")
+		}
+	}
+	for _, key := range changed {
+		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) }) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// someSinkMissesDetails reports whether misses holds for a sink and a running file source that stores only text.
+func (c *Config) someSinkMissesDetails(misses func(*Sink, *Source) bool) bool {
 	for _, in := range c.atStart.AllSources() {
 		storesOnlyText := in.Type == intake.File && c.atStart.FormOf(&in) == opening.Payload
-		misses := func(s *Sink) bool { return s.selects(in.Name) && s.missesDetails(&in) }
-		if !storesOnlyText || !slices.ContainsFunc(c.AllSinks(), misses) {
-			continue
+		isAffected := func(s *Sink) bool { return s.selects(in.Name) && misses(s, &in) }
+		if storesOnlyText && slices.ContainsFunc(c.AllSinks(), isAffected) {
+			return true
 		}
-		if len(c.Sinks) > 0 {
-			return []string{"sink"} // as for any other key of a [[sink]] that needs a restart
-		}
-		prefix := "sink." + c.AllSinks()[0].Type + "."
-		return slices.DeleteFunc(slices.Clone(changed), func(key string) bool { return !strings.HasPrefix(key, prefix) })
 	}
-	return nil
+	return false
 }
 
 // withoutInherited leaves out the keys of [sink.drain] that have changed along with those of [drain].
