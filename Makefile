@@ -13,8 +13,8 @@ FAST_GOFLAGS := $(strip $(OWN_GOFLAGS) $(if $(findstring -gcflags,$(OWN_GOFLAGS)
 run build test lint clients docs snapshots: export GOFLAGS := $(FAST_GOFLAGS)
 test-%: export GOFLAGS := $(FAST_GOFLAGS)
 lint-%: export GOFLAGS := $(FAST_GOFLAGS)
-# The compiler and the linker spend less time on garbage.
-BUILD := env GOGC=400 $(GO) build -ldflags=-w -o $(BIN)/
+# The compiler and the linker collect garbage only when they near this limit, which few packages make them do.
+BUILD := env GOGC=off GOMEMLIMIT=1GiB $(GO) build -ldflags=-w -o $(BIN)/
 
 ##@ Everyday
 .PHONY: run build test lint release clean help go-version

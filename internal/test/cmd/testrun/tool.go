@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +19,10 @@ const toolArgument = "tool"
 func runTool(command []string) error {
 	program, err := exec.LookPath(command[0])
 	if err != nil {
+		return err
+	}
+	// As in the Makefile's BUILD. Setting these for go test would pass them on to the tests.
+	if err := errors.Join(os.Setenv("GOGC", "off"), os.Setenv("GOMEMLIMIT", "1GiB")); err != nil {
 		return err
 	}
 	return syscall.Exec(program, withoutInliningInTests(command), os.Environ())
