@@ -20,7 +20,7 @@ type probe struct {
 	loaded     *piece       // it was read, and waits for the pace
 	newest     wab.Position // the end of the log when its newest record was last tried
 	tries      wab.Position // what newest becomes once loaded is sent
-	lastFailed wab.Position
+	failedHead wab.Position // the last probe that failed while it was the oldest record of the lane
 	watch      watch
 }
 
@@ -151,7 +151,9 @@ func (s *session) finishProbe(p *piece, v result) pace.Failure {
 		return v.failures[0].ofEndpoint(&l.backoff)
 	}
 	if v.delivered == 0 {
-		l.probe.lastFailed = p.spans[0].From
+		if oldest := s.oldestOf(l); oldest != nil && oldest.spans[0].From == p.spans[0].From {
+			l.probe.failedHead = p.spans[0].From
+		}
 		l.probe.Failed(v.ended.Sub(v.ticket.Started) + v.wait)
 		s.separateFirst(p, v.outcomes[0])
 		if len(v.failures) == 0 {

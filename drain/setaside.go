@@ -69,6 +69,7 @@ func (s *session) setAside(r *asideRequest, now time.Time) bool {
 			s.replace(p, q, rest)
 			r.stored = true
 			p.lane.cancelProbe()
+			p.lane.probe.StartNearest() // so that the status soon names the next record, if that fails too
 			p.lane.backoff.Reset()
 		}
 		return false

@@ -105,7 +105,7 @@ func (s *session) blocking() record.Coordinate {
 		return record.Coordinate{}
 	}
 	failedAlone := p.len() == 1 && !p.history.Since.IsZero()
-	failedAsProbe := p.lane.probe.lastFailed == p.spans[0].From
+	failedAsProbe := p.lane.probe.failedHead == p.spans[0].From
 	if p.unanswered() && (failedAlone || failedAsProbe) {
 		return p.records[0].Coordinate
 	}

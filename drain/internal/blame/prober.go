@@ -53,7 +53,7 @@ func (p *Prober) Due() bool { return p.reach != noProbe }
 // Consider decides whether a probe follows a failure on which j has given the verdict v.
 func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
 	if v.Fate != Retry {
-		p.near = 0 // other records are now the nearest
+		p.StartNearest()
 	}
 	if v.Cause != Endpoint || f.Unsent {
 		return
@@ -95,6 +95,9 @@ func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
 		p.reach = opening
 	}
 }
+
+// StartNearest notes that other records are now the nearest, and are to be tried first.
+func (p *Prober) StartNearest() { p.near = 0 }
 
 // TryNewest asks for one probe, of the newest record.
 func (p *Prober) TryNewest() { p.reach = newestOnly }
