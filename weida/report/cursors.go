@@ -202,12 +202,20 @@ func (c *Cursors) apply(r wire.Record) {
 
 // Read consumes a report stream whose header has been read. If the report is unknown or abandoned,
 // it stops the stream and leaves the link open.
-func (t *Orders) Read(s transport.ReceiveStream, header []byte) error {
+func (t *Orders) Read(s transport.ReceiveStream, header []byte) error { return t.Arrive(s, header)() }
+
+// Arrive is the first half of Read, and does not block. From then on, End leaves the report to its stream.
+// The caller must call read, which is the second half.
+func (t *Orders) Arrive(s transport.ReceiveStream, header []byte) (read func() error) {
 	id, err := wire.ParseCursor(header)
 	if err != nil {
-		return err
+		return func() error { return err }
 	}
 	cursors := t.claim(id)
+	return func() error { return readReport(s, cursors) }
+}
+
+func readReport(s transport.ReceiveStream, cursors *Cursors) error {
 	if cursors == nil {
 		s.Stop(transport.CodeCanceled)
 		return nil

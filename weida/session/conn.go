@@ -67,6 +67,8 @@ type Conn struct {
 
 	// handlers are the goroutines that serve one-way streams.
 	handlers sync.WaitGroup
+	// identifying counts the accepted one-way streams for which identify has not returned.
+	identifying sync.WaitGroup
 	// control is a semaphore that serializes SUBSCRIBE, UNSUBSCRIBE and CREDIT handling, so that
 	// acceptors receive events in order.
 	control chan struct{}
@@ -137,6 +139,7 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 			c.log().Warn(stall.Message, "reason", stall.Reason)
 		}
 		c.log().Info("weida connection ended", "cause", link.Err())
+		c.identifying.Wait()
 		c.orders.End()
 		h.removeConn(c)
 		if onClose != nil {
@@ -400,6 +403,7 @@ func (c *Conn) acceptUni() {
 				c.account.Charge((n - slots) * slotCost)
 				slots = n
 			}
+			c.identifying.Add(1)
 			return uniStream{c.meter(s, in), c.arrivals.Reserve()}, nil
 		},
 		serve: func(a uniStream) {
@@ -468,32 +472,59 @@ func (c *Conn) handleError(err error) {
 // handleUni serves a one-way stream until it is queued, refused or consumed. It returns framing
 // errors.
 func (c *Conn) handleUni(s transport.ReceiveStream, at uint64) error {
-	p, err := c.readPreamble(s, wire.Uni)
-	if err != nil {
+	f, ok, err := c.identify(s)
+	if !ok {
 		return err
 	}
-	if p.Kind != wire.KindHello && c.Negotiated(context.Background()) != nil {
-		return nil // the link has ended
-	}
-	batch, header, p, err := c.readFrame(s, p)
-	if err != nil {
-		return err
-	}
-	if p.Kind != wire.KindData {
+	if f.readReport != nil {
 		c.resolveSlot(at, nil)
-		return c.dispatchUni(s, p, nil, header, at)
+		return f.readReport()
 	}
-	d, err := parseInitiating(header)
+	if f.preamble.Kind != wire.KindData {
+		c.resolveSlot(at, nil)
+		return c.dispatchUni(s, f.preamble, nil, f.header, at)
+	}
+	d, err := parseInitiating(f.header)
 	if err != nil {
 		return err
 	}
-	a := c.newArrival(s, &d, batch)
+	a := c.newArrival(s, &d, f.batch)
 	if c.Host.Options.Unordered {
 		c.arrive(a)
 	} else {
 		c.resolveSlot(at, &a)
 	}
 	return nil
+}
+
+// uniFrame is the start of a one-way stream.
+type uniFrame struct {
+	preamble      wire.Preamble
+	batch, header []byte
+	readReport    func() error // nil unless the stream is a report
+}
+
+// identify reads the start of a one-way stream. ok is false after an error, or if the link has ended.
+//
+// A report that returns a delivery ends with its header, so the peer may close the link as soon as that is read.
+// The link's reports therefore end only when no stream is being identified.
+func (c *Conn) identify(s transport.ReceiveStream) (f uniFrame, ok bool, err error) {
+	defer c.identifying.Done()
+	p, err := c.readPreamble(s, wire.Uni)
+	if err != nil {
+		return f, false, err
+	}
+	if p.Kind != wire.KindHello && c.Negotiated(context.Background()) != nil {
+		return f, false, nil
+	}
+	f.batch, f.header, f.preamble, err = c.readFrame(s, p)
+	if err != nil {
+		return f, false, err
+	}
+	if f.preamble.Kind == wire.KindCursor {
+		f.readReport = c.orders.Arrive(s, f.header)
+	}
+	return f, true, nil
 }
 
 // dispatchUni dispatches a one-way stream by frame kind.
