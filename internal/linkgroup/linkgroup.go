@@ -8,6 +8,7 @@
 //	a link joins another line                      it is the last standby
 //	the active link leaves                         the first standby is active
 //	it is silent, and a standby answers a ping     it is abandoned, and so leaves
+//	the consumer stops                             no further link becomes active
 package linkgroup
 
 import (
@@ -65,8 +66,9 @@ type Queue struct {
 type Consumer struct {
 	code uint64
 
-	mu    sync.Mutex
-	lines map[Queue][]*Place
+	mu      sync.Mutex
+	lines   map[Queue][]*Place
+	stopped bool
 }
 
 // NewConsumer returns a consumer whose links announce a group code.
@@ -74,6 +76,14 @@ func NewConsumer(code uint64) *Consumer { return &Consumer{code: code, lines: ma
 
 // Code returns the argument of NewConsumer.
 func (c *Consumer) Code() uint64 { return c.code }
+
+// Stop keeps the standbys from taking over. Call it before closing the links. A takeover would tell the queue
+// that the consumer is alive, and so excuse a message that it has abandoned.
+func (c *Consumer) Stop() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.stopped = true
+}
 
 type consumerKey struct{}
 
@@ -106,7 +116,7 @@ func (c *Consumer) Join(q Queue, link Link) *Place {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.lines[q]) == 0 {
+	if len(c.lines[q]) == 0 && !c.stopped {
 		close(p.active)
 	}
 	c.lines[q] = append(c.lines[q], p)
@@ -131,7 +141,7 @@ func (p *Place) Leave() {
 		return
 	}
 	c.lines[p.queue] = line
-	if i == 0 {
+	if i == 0 && !c.stopped {
 		close(line[0].active)
 	}
 }

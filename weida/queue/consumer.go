@@ -36,6 +36,7 @@ type ConsumerOptions struct {
 type Consumer struct {
 	client        *client
 	options       ConsumerOptions
+	group         *linkgroup.Consumer
 	subscriptions map[string]*subscription // by address
 	arrivals      chan arrival
 
@@ -70,7 +71,7 @@ func DialConsumer(ctx context.Context, o ConsumerOptions, addresses ...string) (
 	}
 	c := &Consumer{
 		client: client, options: o, subscriptions: make(map[string]*subscription),
-		arrivals: make(chan arrival), failed: make(chan struct{}),
+		group: linkgroup.NewConsumer(linkgroup.NewCode()), arrivals: make(chan arrival), failed: make(chan struct{}),
 	}
 	for _, address := range client.addresses {
 		s := &subscription{consumer: c, subscriber: client.runtime.Subscriber(o.TLS)}
@@ -79,9 +80,8 @@ func DialConsumer(ctx context.Context, o ConsumerOptions, addresses ...string) (
 			return nil, errors.Join(err, c.Close())
 		}
 	}
-	group := linkgroup.NewConsumer(linkgroup.NewCode())
 	err = client.connectAny(ctx, func(ctx context.Context, address string) error {
-		return c.subscriptions[address].connect(linkgroup.With(ctx, group), address)
+		return c.subscriptions[address].connect(linkgroup.With(ctx, c.group), address)
 	})
 	if err != nil {
 		return nil, errors.Join(err, c.Close())
@@ -138,6 +138,7 @@ func (c *Consumer) Release() error {
 }
 
 func (c *Consumer) close(disconnect func(*subscription)) error {
+	c.group.Stop()
 	return c.client.close(func() {
 		var closing sync.WaitGroup
 		for _, s := range c.subscriptions {

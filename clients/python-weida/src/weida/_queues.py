@@ -202,9 +202,13 @@ class AsyncConsumer(_Dialler):
         self._inbox: Inbox[tuple[_Subscription, Arrival] | RefusedError] = Inbox()
         self._standbys = Standbys(self._subscribe)
         self._peers.capabilities = [new_group()]
-        self._peers.attach, self._peers.detach, self._peers.ended = self._standbys.join, self._detach, self._inbox.end
+        self._peers.attach, self._peers.detach, self._peers.ended = self._standbys.join, self._detach, self._end
         self._peers.close_code = self._close_code
         self._subscriptions: dict[Session, _Subscription] = {}
+
+    def _end(self, error: WeidaError) -> None:
+        self._standbys.stop()
+        self._inbox.end(error)
 
     def _close_code(self, session: Session) -> _wire.Code:
         """Tells the queue whether a message was being worked on (docs/weida-protocol.md, "Attempts")."""

@@ -31,6 +31,11 @@ class Standbys:
     def __init__(self, activate: Callable[[Session, str], None]) -> None:
         self._activate = activate
         self._lines: dict[tuple[int, str], list[Session]] = {}  # by group and path
+        self._stopped = False
+
+    def stop(self) -> None:
+        """Keeps the standbys from taking over while the sessions close, which would excuse an abandoned message."""
+        self._stopped = True
 
     def join(self, session: Session, path: str) -> None:
         group = _group_of(session)
@@ -51,7 +56,7 @@ class Standbys:
             line.remove(session)
             if not line:
                 del self._lines[group, path]
-            elif was_active:
+            elif was_active and not self._stopped:
                 line.sort(key=lambda standby: not standby.usable)
                 self._activate(line[0], path)
 

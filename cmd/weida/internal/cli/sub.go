@@ -86,7 +86,9 @@ func (o *subCmd) run(cmd *cobra.Command, addresses []string) (err error) {
 		}
 	}
 	if o.queue {
-		ctx = linkgroup.With(ctx, linkgroup.NewConsumer(linkgroup.NewCode()))
+		group := linkgroup.NewConsumer(linkgroup.NewCode())
+		defer group.Stop()
+		ctx = linkgroup.With(ctx, group)
 	}
 	if err := o.connectAny(ctx, sub, addresses); err != nil {
 		return err

@@ -181,11 +181,13 @@ func (s *Source) Run(ctx context.Context) error {
 	if s.replier != nil {
 		s.work.Go(func() { s.serve(ctx) })
 	}
-	consuming := linkgroup.With(ctx, linkgroup.NewConsumer(linkgroup.NewCode()))
+	group := linkgroup.NewConsumer(linkgroup.NewCode())
+	consuming := linkgroup.With(ctx, group)
 	for _, url := range s.set.urls() {
 		s.work.Go(func() { s.consume(consuming, url) })
 	}
 	s.work.Wait()
+	group.Stop()
 	_, err := s.runtime.Drain(leaveTimeout)
 	return err
 }
