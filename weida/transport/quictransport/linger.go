@@ -11,8 +11,7 @@ import (
 const (
 	// lingerTimeout is the longest Linger waits.
 	lingerTimeout = time.Second
-	// untrackedLinger is how long Linger waits on a link without receipts, where it cannot see what
-	// the peer has read.
+	// untrackedLinger is how long Linger waits on a link without receipts.
 	untrackedLinger = 100 * time.Millisecond
 	// typeOneWay is quic-go's StreamTypeUni, which it does not export.
 	typeOneWay = 0
@@ -71,8 +70,8 @@ func (l *link) Linger(ctx context.Context) {
 
 // Unread implements transport.Counting.
 func (l *link) Unread() (streams int, known bool) {
-	if l.tracker == nil {
+	if l.credit == nil {
 		return 0, false
 	}
-	return int(max(0, l.closedUni.Load()-l.tracker.credit.read.Load())), true
+	return int(max(0, l.closedUni.Load()-l.credit.read.Load())), true
 }

@@ -14,8 +14,9 @@ import (
 type link struct {
 	conn      *quic.Conn
 	info      transport.Info
-	tracker   *tracker // nil if receipts are disabled
-	meter     *meter   // nil without Config.Metered
+	tracker   *tracker      // nil if receipts are disabled
+	credit    *streamCredit // what the peer has read, with or without receipts; nil if the link is not traced
+	meter     *meter        // nil without Config.Metered
 	silence   silenceDetector
 	closedUni atomic.Int64 // outgoing one-way streams that were finished or reset
 	done      chan struct{}
@@ -41,6 +42,7 @@ func newLink(e *endpoint, conn *quic.Conn, dialled bool, config Config, release 
 		done: make(chan struct{}),
 	}
 	if t, ok := conn.QlogTrace().(*tracker); ok {
+		l.credit = &t.credit
 		if l.meter = t.meter; !config.NoReceipts {
 			l.tracker = t
 		}
