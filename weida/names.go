@@ -522,6 +522,9 @@ type (
 	// Consumer is a peer subscribed to a queue.
 	//
 	// [session.Consumer] declares its members:
+	//   - Abandoned reports whether the consumer has closed the link and said that it was working
+	//     on a delivery. That delivery has arrived, even if the close overtook its receipt
+	//     (docs/weida-protocol.md, "Attempts").
 	//   - Disconnect closes the link with SHUTDOWN. The consumer discards the deliveries that it has not
 	//     begun, and reconnects without an error.
 	//   - Done is closed when the link has ended.

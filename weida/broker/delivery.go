@@ -183,7 +183,13 @@ func (s *queueServer) begunLocked(c *consumer, match func(Key) bool) Seq {
 		}
 	}
 	d := c.watched[oldest]
-	if d == nil || d.receipt == nil {
+	if d == nil {
+		return 0
+	}
+	if c.link.Abandoned() {
+		return d.Seq
+	}
+	if d.receipt == nil {
 		return 0
 	}
 	neverSeen := d.Attempt == 1 && !d.receipt.Arrived()

@@ -226,7 +226,7 @@ func (r *relay) session(consuming context.Context, to *route) error {
 		}
 		w.watching.Wait()
 		if r.consumer.Interrupted() && runtime != n.forHubs { // a hub only stores, so no message has killed it
-			w.returnBegun()
+			w.returnBegun(r.consumer)
 		}
 		if consuming.Err() != nil {
 			return
@@ -440,9 +440,13 @@ func (w *reports) interrupted(u unreported) {
 
 // returnBegun returns to the owner the message that the consumer is taken to have begun on
 // (docs/weida-protocol.md, "Attempts"). The watchers must have returned.
-func (w *reports) returnBegun() {
+func (w *reports) returnBegun(consumer *weida.Consumer) {
 	u := w.oldest
-	if u.id != 0 && (u.attempt > 1 || u.receipt.Arrived()) {
+	if u.id == 0 {
+		return
+	}
+	neverSeen := u.attempt <= 1 && !u.receipt.Arrived() && !consumer.Abandoned()
+	if !neverSeen {
 		u.reporter.Finish()
 	}
 }

@@ -96,6 +96,41 @@ func TestCloseChargesOnlyAnUnansweredMessage(t *testing.T) {
 	})
 }
 
+// QUIC delays its acknowledgement of a packet, so the connection can close before the queue has a receipt.
+func TestCloseChargesAMessageThatHasJustArrived(t *testing.T) {
+	simulate(t, func(r *rig) {
+		for letters := 1; letters <= 10; letters++ {
+			c := r.consumer("/once", queue.ConsumerOptions{})
+			r.wantQueue("/once", 0, 0)
+			var sending sync.WaitGroup
+			sending.Go(func() { r.fill("/once", "", 1) })
+			r.next(c)
+			r.must(c.Close())
+			sending.Wait()
+			r.wantQueue("/dead", letters, 0)
+		}
+	})
+}
+
+// A cluster node consumes from a queue's owner without receipts.
+func TestCloseWaitsForItsAcknowledgementsWithoutReceipts(t *testing.T) {
+	simulate(t, func(r *rig) {
+		r.fill("/q", "", 1)
+		rt, err := weida.NewRuntime(weida.Options{DialFrom: r.network.Listen(), Limits: weida.Limits{NoReceipts: true}})
+		r.must(err)
+		defer rt.Shutdown()
+		r.clients = rt
+		c := r.consumer("/q", queue.ConsumerOptions{})
+		job := r.next(c)
+
+		r.network.Set(simnet.Conditions{Cut: true})
+		time.AfterFunc(200*time.Millisecond, func() { r.network.Set(simnet.Conditions{Delay: time.Millisecond}) })
+		job.Ack()
+		r.must(c.Close())
+		r.wantQueue("/q", 0, 0)
+	})
+}
+
 func TestEveryMessageSurvivesOutages(t *testing.T) {
 	for _, credit := range testtier.Size([]int{3}, []int{1, 3, 64}) {
 		simulate(t, func(r *rig) {

@@ -117,6 +117,18 @@ func (c *Consumer) Interrupted() bool {
 	return !leftIdle && !sentAway && !stopping && !c.conn.stalled()
 }
 
+// Abandoned reports whether the consumer has closed the link and said that it was working on a delivery. That
+// delivery has arrived, even if the close overtook its receipt (docs/weida-protocol.md, "Attempts").
+func (c *Consumer) Abandoned() bool {
+	if !c.Interrupted() {
+		return false
+	}
+	e, ok := errors.AsType[*transport.CloseError](c.conn.Link.Err())
+	leftBusy := ok && e.Cause == transport.CausePeerClosed && e.Code == transport.CodeNoError
+	tellsIdleFromBusy := c.Group() != 0 // other consumers may use NO_ERROR for both
+	return leftBusy && tellsIdleFromBusy
+}
+
 // Refuse tells the consumer that it gets no messages. It closes the link with REJECTED, which ends
 // all of the link's subscriptions. A Unix socket or a pipe does not carry the reason.
 func (c *Consumer) Refuse(reason string) { c.conn.Link.Close(transport.CodeRejected, reason) }

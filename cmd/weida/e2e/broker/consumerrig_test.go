@@ -203,9 +203,15 @@ func (r *consumerRig) consume() *weidatest.Process {
 func (r *consumerRig) until(what string, condition func(q, dead brokerapi.Queue) bool) {
 	r.Helper()
 	client := brokerapi.NewClient(r.nodes[0].admin())
+	known := map[string]brokerapi.Queue{}
+	defer func() {
+		if r.Failed() {
+			r.Logf("the queues were last seen as %+v", known)
+		}
+	}()
 	launchtest.Until(r.T, what, func() bool {
 		queues, err := client.Queues(r.Context())
-		known := map[string]brokerapi.Queue{}
+		clear(known)
 		for _, q := range queues {
 			if !q.Unknown {
 				known[q.Path] = q

@@ -117,6 +117,16 @@ func consumerScenarios() map[string]func(*consumerRig) {
 			r.await(3, 1)
 			r.wantDeadLetter(bad[0] + " abandon 0")
 		},
+		"a message abandoned as it arrives loses an attempt": func(r *consumerRig) {
+			r.start(queueSetup{maxAttempts: 1})
+			p := r.consume()
+			r.send(1, "wait 0")
+			r.await(0, 0)
+			bad := r.send(1, "abandon 0")
+			p.Wait()
+			r.await(0, 1)
+			r.wantDeadLetter(bad[0] + " abandon 0")
+		},
 		"a crash costs one attempt": func(r *consumerRig) {
 			r.start(queueSetup{maxAttempts: 1, idleTimeout: "6s"})
 			bad := r.send(1, "crash 1000")
