@@ -217,3 +217,20 @@ func TestAProbeUnderStrictOrderOvertakesNothing(t *testing.T) {
 		t.Error("a probe follows an accepted request")
 	}
 }
+
+func TestAnOutageDoesNotUseUpThePatienceOfASeries(t *testing.T) {
+	patience := Failed.Patience(series)
+	r := newRequest(series, Failed, 1)
+	r.fail()
+	r.Unsent = true
+	r.fail()
+	r.End = r.End.Add(2 * patience)
+	r.Unsent = false
+	outageEnded := r.End
+	for r.fail().Fate == Retry && r.End.Sub(outageEnded) < 2*patience {
+		r.acceptAnother()
+	}
+	if waited := r.End.Sub(outageEnded); (waited - patience).Abs() > 5*time.Second {
+		t.Errorf("the record was retried for %v after the outage, want %v", waited, patience)
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
@@ -412,5 +413,49 @@ func TestLettersWaitForTheirKey(t *testing.T) {
 		if got := s.describe(); got != step.want {
 			t.Errorf("with key %d: got %q, want %q", step.key, got, step.want)
 		}
+	}
+}
+
+func TestAcknowledgedDamageToLettersStaysAcknowledged(t *testing.T) {
+	s, disk := newScript(t), vfstest.NewDisk()
+	start := func() {
+		var err error
+		s.options.Letters, err = deadletter.Open(disk, deadletter.Options{})
+		must(t, err)
+		s.start()
+	}
+	start()
+	s.play("reject 1, reject 2, reject 3, stop")
+	must(t, s.options.Letters.Close())
+	for _, name := range disk.Names() {
+		content, _ := disk.Bytes(name) // a directory has none
+		if at := bytes.Index(content, []byte("two")); at >= 0 {
+			must(t, disk.FlipBit(name, int64(at), 0))
+		}
+	}
+	start()
+	if _, losses := s.Balance(nil); losses.LetterDamages != 1 {
+		t.Fatalf("%d damaged regions are reported, want 1", losses.LetterDamages)
+	}
+	s.play("acknowledge, stop, start")
+	if _, losses := s.Balance(nil); losses.LetterDamages != 0 {
+		t.Errorf("%d damaged regions are reported again after a restart", losses.LetterDamages)
+	}
+}
+
+// readOnly is a disk whose files refuse writes.
+type readOnly struct{ vfs.FS }
+
+func (d readOnly) Open(name string) (vfs.File, error) { return d.OpenRead(name) }
+
+func TestADropThatCannotBeCountedFails(t *testing.T) {
+	s, disk := newScript(t), vfstest.NewDisk()
+	s.play("reject 1, stop")
+	file := cursorfile.New(disk, "cursor", 1, 0)
+	must(t, errors.Join(file.Save(s.cursor.stored), file.Close()))
+
+	file = cursorfile.New(readOnly{disk}, "cursor", 1, 0)
+	if DropStopped(&file, 0, []record.Coordinate{s.records[0].Coordinate}) == nil {
+		t.Error("the cursor was not saved, and there is no error")
 	}
 }
