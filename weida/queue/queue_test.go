@@ -131,6 +131,26 @@ func TestCloseWaitsForItsAcknowledgementsWithoutReceipts(t *testing.T) {
 	})
 }
 
+func TestASenderWithoutReceiptsDoesNotWaitForItsReader(t *testing.T) {
+	simulate(t, func(r *rig) {
+		puller, err := r.listener.Puller("/unread")
+		r.must(err)
+		defer puller.Close()
+		rt, err := weida.NewRuntime(weida.Options{DialFrom: r.network.Listen(), Limits: weida.Limits{NoReceipts: true}})
+		r.must(err)
+		pusher := rt.Pusher(weida.ClientTLS{})
+		r.must(pusher.Connect(r.Context(), r.binding.URL("/unread")))
+		r.must(pusher.Send(r.Context(), weida.Meta{}, []byte("x")))
+
+		began := time.Now() // simulated time
+		drained, err := rt.Drain(quiet)
+		r.must(err)
+		if took := time.Since(began); took >= quiet || drained.Outstanding != 0 {
+			t.Errorf("the drain took %v, and left %+v", took, drained)
+		}
+	})
+}
+
 func TestEveryMessageSurvivesOutages(t *testing.T) {
 	for _, credit := range testtier.Size([]int{3}, []int{1, 3, 64}) {
 		simulate(t, func(r *rig) {

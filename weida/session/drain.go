@@ -123,7 +123,7 @@ func (c *Conn) stopConsuming(ctx context.Context) {
 	c.leftIdle.Store(c.reports.Finished() >= c.taken.Load())
 	c.reports.Wait(ctx)
 	pollUntil(ctx, func() bool {
-		unread, known := c.unreadStreams()
+		unread, known := c.unreadReports()
 		if l, ok := c.Link.(transport.Lingering); ok && !known {
 			l.Linger(ctx)
 		}

@@ -94,6 +94,20 @@ func (c *Conn) unreadStreams() (n int, known bool) {
 	return l.Unread()
 }
 
+// traced is a QUIC link, which can count its unread streams even without receipts.
+type traced interface {
+	UnreadByTrace() (streams int, known bool)
+}
+
+// unreadReports is unreadStreams for a consumer. A sender without receipts has chosen not to wait for its
+// messages, but a consumer must wait for its reports, or the queue would repeat what it has settled.
+func (c *Conn) unreadReports() (n int, known bool) {
+	if l, ok := c.Link.(traced); ok && c.peerSupports(wire.CapabilityBatchFrames) {
+		return l.UnreadByTrace()
+	}
+	return c.unreadStreams()
+}
+
 // unreadMessages returns how many of the sent messages the peer has not read, as far as can be known.
 func (c *Conn) unreadMessages() int {
 	l := &c.sent

@@ -70,6 +70,14 @@ func (l *link) Linger(ctx context.Context) {
 
 // Unread implements transport.Counting.
 func (l *link) Unread() (streams int, known bool) {
+	if l.tracker == nil {
+		return 0, false
+	}
+	return l.UnreadByTrace()
+}
+
+// UnreadByTrace is like Unread, but also works without receipts.
+func (l *link) UnreadByTrace() (streams int, known bool) {
 	if l.credit == nil {
 		return 0, false
 	}
