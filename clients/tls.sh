@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # tls.sh COMMAND...: checks that COMMAND, which connects to WEIR_SOCKET, works over TLS and fails if
-# either side does not trust the other's certificate (docs/wire.md, "Over the network").
+# either side does not trust the other's certificate (docs/reference/wire.md, "Over the network").
 # With EXPIRED=1, it must also name its own expired certificate as the cause.
 set -euo pipefail
 if ! command -v openssl >/dev/null; then

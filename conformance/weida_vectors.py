@@ -1,6 +1,6 @@
 """The conformance vectors for weida wire version 0.
 
-This is an independent codec that follows docs/weida-protocol.md and uses only struct. generate.py
+This is an independent codec that follows docs/weida/protocol.md and uses only struct. generate.py
 writes the vectors to files.
 """
 
@@ -110,7 +110,7 @@ def vector(kind, name, note, raw, verdict="ok", **more):
 def good(name, note, kind, header, golden=None):
     raw = frame(kind, header)
     if golden is not None:
-        assert raw == bytes.fromhex(golden), "the codec disagrees with docs/weida-protocol.md: " + name
+        assert raw == bytes.fromhex(golden), "the codec disagrees with docs/weida/protocol.md: " + name
     return vector("weida_frame", name, note, raw, line=line(kind, header))
 
 
@@ -443,7 +443,7 @@ def streams():
 
 
 def matches(f, t):
-    """Match recursively by segment, as in docs/weida-protocol.md, "Topics and filters"."""
+    """Match recursively by segment, as in docs/weida/protocol.md, "Topics and filters"."""
     def walk(fs, ts):
         if fs == ["#"]:
             return True

@@ -1,4 +1,4 @@
-"""The conformance vectors for weida's Web binding (docs/weida-protocol.md, "Web connections")."""
+"""The conformance vectors for weida's Web binding (docs/weida/protocol.md, "Web connections")."""
 
 import hashlib
 

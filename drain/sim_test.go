@@ -46,7 +46,7 @@ func TestKeptSeeds(t *testing.T) {
 	}
 }
 
-// TestSimulation checks the eight properties of docs/guarantees.md on generated histories. A seed fixes
+// TestSimulation checks the eight properties of docs/reference/guarantees.md on generated histories. A seed fixes
 // the history, but not the order of goroutines that wake at the same instant.
 func TestSimulation(t *testing.T) {
 	t.Parallel()

@@ -1,4 +1,4 @@
-// Package ingest serves the wire protocol (docs/wire.md) on a Unix socket and appends the records
+// Package ingest serves the wire protocol (docs/reference/wire.md) on a Unix socket and appends the records
 // to the log.
 //
 // An ack is never a false ack: it is written only after the record's ticket has reported success.

@@ -1,4 +1,4 @@
-# docs/performance.md has the results.
+# docs/reference/performance.md has the results.
 
 BENCHMARKED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func Benchmark' .)))
 
@@ -7,7 +7,7 @@ BENCHMARKED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func Benchma
 
 # The commands follow the sections of the page.
 measure: export GOFLAGS := $(FAST_GOFLAGS)
-measure: build sinks-servers $(addprefix $(BIN)/,bolt-bench collector-bench grpc-bench weida-cluster) ## measure everything in docs/performance.md, and draw its charts (Debian, as root, on an idle machine)
+measure: build sinks-servers $(addprefix $(BIN)/,bolt-bench collector-bench grpc-bench weida-cluster) ## measure everything in docs/reference/performance.md, and draw its charts (Debian, as root, on an idle machine)
 	.ci/install peers zeromq
 	$(BIN)/weir-bench agents --part quiet --passes 2 --duration 6s --only weir
 	$(BIN)/weir-bench agents --duration 1s --lines 300000

@@ -1,4 +1,4 @@
-# These take minutes to hours. See docs/testing.md, "Long runs".
+# These take minutes to hours. See docs/development/testing.md, "Long runs".
 
 ##@ Long runs
 .PHONY: crash faults simulate operator once fleet sinks-test receivers sources frameworks chaos cluster-chaos flakes \

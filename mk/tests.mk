@@ -1,4 +1,4 @@
-# docs/testing.md describes the tiers. A suite is a list of packages or a build tag.
+# docs/development/testing.md describes the tiers. A suite is a list of packages or a build tag.
 TEST_TAGS := cluster,faults,servers,long,browser
 RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d 77adef63
 NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3

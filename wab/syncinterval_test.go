@@ -61,7 +61,7 @@ func TestBufferedRecordsAreSyncedAtIntervals(t *testing.T) {
 	})
 }
 
-// docs/guarantees.md promises this interval. Later records must not postpone the sync.
+// docs/reference/guarantees.md promises this interval. Later records must not postpone the sync.
 func TestABufferedRecordIsSyncedWithin200msByDefault(t *testing.T) {
 	const promised = 200 * time.Millisecond
 	for name, records := range map[string]int{"alone": 1, "followed by others": 10} {

@@ -72,7 +72,7 @@ func (all credits) charge(filters []string, meta *IncomingMeta) {
 	}
 }
 
-// batchExtension starts with the number of records in a delivery (docs/weida-protocol.md, "Record batches").
+// batchExtension starts with the number of records in a delivery (docs/weida/protocol.md, "Record batches").
 const batchExtension = 66
 
 // messagesIn returns the credit that a delivery uses.

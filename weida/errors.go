@@ -7,7 +7,7 @@ import (
 )
 
 // Operation outcomes, documented individually in package message. Every error from this package
-// wraps one of them; test with errors.Is. See docs/weida.md, "What each outcome means".
+// wraps one of them; test with errors.Is. See docs/weida/library.md, "What each outcome means".
 var (
 	ErrAlreadyRegistered = message.ErrAlreadyRegistered
 	ErrNotConnected      = message.ErrNotConnected

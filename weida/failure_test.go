@@ -17,8 +17,8 @@ import (
 	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
-// This file tests the outcome of each call for each kind of failure: docs/weida.md, "Losing a
-// connection, by call", and docs/weida-protocol.md, "Errors and codes".
+// This file tests the outcome of each call for each kind of failure: docs/weida/library.md, "Losing a
+// connection, by call", and docs/weida/protocol.md, "Errors and codes".
 
 // beyondWindow is a payload size in bytes that exceeds the receive window.
 const beyondWindow = 3 << 20

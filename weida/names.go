@@ -524,16 +524,16 @@ type (
 	// [session.Consumer] declares its members:
 	//   - Abandoned reports whether the consumer has closed the link and said that it was working
 	//     on a delivery. That delivery has arrived, even if the close overtook its receipt
-	//     (docs/weida-protocol.md, "Attempts").
+	//     (docs/weida/protocol.md, "Attempts").
 	//   - Disconnect closes the link with SHUTDOWN. The consumer discards the deliveries that it has not
 	//     begun, and reconnects without an error.
 	//   - Done is closed when the link has ended.
 	//   - Group returns a code that all links of the same consumer share, or 0 if it announces none
-	//     (docs/weida-protocol.md, "Groups").
+	//     (docs/weida/protocol.md, "Groups").
 	//   - Guarantees returns the guarantees negotiated for the link.
 	//   - Has reports whether the consumer has listed a code in its Options.Capabilities.
 	//   - Interrupted reports whether the link has ended while the consumer may have been working on a
-	//     delivery (docs/weida-protocol.md, "Attempts").
+	//     delivery (docs/weida/protocol.md, "Attempts").
 	//   - Open opens a one-way transfer to the consumer, blocking while its stream limit is reached.
 	//     Canceling ctx cancels the transfer. The transfer has a sequence number only if the link does not
 	//     preserve stream order.

@@ -11,7 +11,7 @@
 #pragma GCC visibility push(hidden)
 
 /* weir_tls_dial connects and authenticates to an address that starts with WEIR_TLS_SCHEME
- * (docs/wire.md, "Over the network"). It returns the connection and stores its non-blocking socket
+ * (docs/reference/wire.md, "Over the network"). It returns the connection and stores its non-blocking socket
  * in *fd. On failure it returns NULL and writes the reason to why; errno is ECONNREFUSED if
  * nothing listens. */
 void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, size_t why_len);

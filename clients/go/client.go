@@ -15,9 +15,9 @@ const defaultTimeout = 30 * time.Second
 // Options configures a Client.
 type Options struct {
 	// Path is the daemon's socket; by default $WEIR_SOCKET, the socket that $WEIR_CONFIG or
-	// $WEIR_DATA_DIR implies, or weir-data/weir.sock (docs/clients.md, "Finding the socket").
+	// $WEIR_DATA_DIR implies, or weir-data/weir.sock (docs/guides/clients.md, "Finding the socket").
 	// The client rejects a listener run by an
-	// untrusted user; see docs/wire.md, "Who listens".
+	// untrusted user; see docs/reference/wire.md, "Who listens".
 	Path string
 	// Timeout bounds each call, in addition to the call's context; default 30 s.
 	Timeout time.Duration

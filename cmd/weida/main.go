@@ -1,4 +1,4 @@
-// Command weida sends and receives messages from the shell; see docs/weida.md.
+// Command weida sends and receives messages from the shell; see docs/weida/library.md.
 package main
 
 import (

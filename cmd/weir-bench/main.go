@@ -1,5 +1,5 @@
 // Command weir-bench benchmarks weir against baselines measured in the same run. See
-// docs/performance.md.
+// docs/reference/performance.md.
 package main
 
 import (

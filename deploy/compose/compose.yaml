@@ -1,4 +1,4 @@
-# An application that sends OTLP through weir. See docs/containers.md.
+# An application that sends OTLP through weir. See docs/operations/containers.md.
 services:
   weir:
     build: {context: ../.., dockerfile: deploy/Containerfile}

@@ -1,5 +1,5 @@
 # One weir on each node, for the pods of that node. It needs the Secret weir with the key token. See
-# docs/containers.md.
+# docs/operations/containers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
 # A Job that completes only when its events are delivered. The application pushes them to the socket, or writes them
-# to files in /var/log/app. Needs Kubernetes 1.29. See docs/containers.md.
+# to files in /var/log/app. Needs Kubernetes 1.29. See docs/operations/containers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

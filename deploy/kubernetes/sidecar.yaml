@@ -1,4 +1,4 @@
-# weir beside an application that pushes events to its socket. Needs Kubernetes 1.29. See docs/containers.md.
+# weir beside an application that pushes events to its socket. Needs Kubernetes 1.29. See docs/operations/containers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -1,5 +1,5 @@
 # Like sidecar.yaml, but the backlog is on a persistent volume, and outlives the pod. Needs Kubernetes 1.29. See
-# docs/containers.md.
+# docs/operations/containers.md.
 apiVersion: v1
 kind: ConfigMap
 metadata:

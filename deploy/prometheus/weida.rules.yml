@@ -58,7 +58,7 @@ groups:
           severity: warning
         annotations:
           summary: "node {{ $labels.node }} is unreachable"
-          description: "Start the node, repair its network, or replace it as docs/cluster.md describes."
+          description: "Start the node, repair its network, or replace it as docs/weida/cluster.md describes."
       - alert: WeidaNodeOvercommitted
         expr: max without (instance) (weida_node_reserved_bytes - weida_node_max_store_bytes) > 0
         for: 5m

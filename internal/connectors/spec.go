@@ -1,4 +1,4 @@
-// Package connectors runs the connectors of a broker or a cluster node: docs/connectors.md. A connector
+// Package connectors runs the connectors of a broker or a cluster node: docs/weida/connectors.md. A connector
 // is a client of its queue. It acknowledges a message to one side only after the other has.
 //
 // The protocols with a server are in weida/connector and amqp1.go. Those without are in zeromq and nng.go,

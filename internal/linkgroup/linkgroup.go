@@ -1,5 +1,5 @@
 // Package linkgroup lets a consumer with several links to one broker or cluster count as one consumer
-// (docs/weida-protocol.md, "Groups").
+// (docs/weida/protocol.md, "Groups").
 //
 // The links that reach the same queue form a line. The first is active, and the others are standbys:
 //

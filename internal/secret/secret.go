@@ -24,7 +24,7 @@ type Text struct{ File, Env string }
 // Declare declares the keys NAME_file and NAME_env for a secret. what describes it in the
 // help text, for example "the password".
 func Declare(s *setting.Section, name, what string, file, env *string) {
-	summary := "[Secret](security.md#secrets): " + what + "."
+	summary := "[Secret](../operations/security.md#secrets): " + what + "."
 	s.Text(name+"_file", file, "",
 		"File containing "+what+", or credential:NAME for a systemd credential. Files are reloaded when they "+
 			"change.").NamesSecret().Summary = summary

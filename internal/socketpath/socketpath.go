@@ -1,4 +1,4 @@
-// Package socketpath finds the daemon's socket for the command line and the Go client. docs/clients.md,
+// Package socketpath finds the daemon's socket for the command line and the Go client. docs/guides/clients.md,
 // "Finding the socket", gives the order.
 package socketpath
 

@@ -1,4 +1,4 @@
-// Package stall names the closing of a connection that no longer carries data (docs/weida-protocol.md, "Stalls").
+// Package stall names the closing of a connection that no longer carries data (docs/weida/protocol.md, "Stalls").
 package stall
 
 import (

@@ -46,7 +46,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"unknown placeholder": {
 			func(o *Options) { o.Topic = "{ids}" },
-			`sink.kafka.topic: {ids} is unknown: write {.ids} for a field of the record's JSON, or see docs/fields.md`,
+			`sink.kafka.topic: {ids} is unknown: write {.ids} for a field of the record's JSON, or see docs/reference/fields.md`,
 		},
 		"topic .": {
 			func(o *Options) { o.Topic = "." },
@@ -54,7 +54,7 @@ func TestOptionsCheck(t *testing.T) {
 		},
 		"key": {
 			func(o *Options) { o.Key = "{user}" },
-			`sink.kafka.key: {user} is unknown: write {.user} for a field of the record's JSON, or see docs/fields.md`,
+			`sink.kafka.key: {user} is unknown: write {.user} for a field of the record's JSON, or see docs/reference/fields.md`,
 		},
 		"partition": {
 			func(o *Options) { o.Partition = "x" },

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/field"
 )
 
-// logRequest returns an export request with r as its log record. docs/otlp.md, "Lines and pushed records",
+// logRequest returns an export request with r as its log record. docs/sources/otlp.md, "Lines and pushed records",
 // lists the attributes.
 func logRequest(r *field.Record) []byte {
 	entry := &logs.LogRecord{

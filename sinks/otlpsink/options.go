@@ -1,6 +1,6 @@
 // Package otlpsink delivers OpenTelemetry logs, metrics and traces over gRPC or HTTP. It sends stored
 // export requests as they are, and any other record as a log record.
-// docs/otlp.md, "Delivery", has the table of outcomes.
+// docs/sources/otlp.md, "Delivery", has the table of outcomes.
 //
 // The nootlp build tag excludes the gRPC client; New then returns an error.
 package otlpsink

@@ -205,7 +205,7 @@ func TestTLSAndToken(t *testing.T) {
 	}
 }
 
-// Checks the table in docs/otlp.md, "Delivery".
+// Checks the table in docs/sources/otlp.md, "Delivery".
 func TestOutcomes(t *testing.T) {
 	answer := func(status int, body string) sinks.Outcome {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

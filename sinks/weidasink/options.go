@@ -13,7 +13,7 @@ import (
 // The values of Options.RequiredAck.
 const (
 	// AckReplicated requires a majority of the queue's replicas to flush the record to disk. Only a
-	// broker cluster confirms this (docs/cluster.md).
+	// broker cluster confirms this (docs/weida/cluster.md).
 	AckReplicated = "replicated"
 	// AckStored requires the broker to flush the record to disk. A confirm does not distinguish
 	// flushed from written, so the broker must guarantee flushing for all its queues when the link
@@ -27,7 +27,7 @@ const (
 	AckAccepted = "accepted"
 )
 
-// maxLabelBytes bounds topic and content type (docs/weida-protocol.md, "DATA headers").
+// maxLabelBytes bounds topic and content type (docs/weida/protocol.md, "DATA headers").
 const maxLabelBytes = 256
 
 // Without Options.MaxInFlight, as many single records are in flight as a broker usually allows streams.

@@ -256,7 +256,7 @@ func (w *world) catchUp() {
 	w.run(6*time.Second, true)
 	hasSuccessor := false
 	for _, g := range slices.Backward(w.all) {
-		g.read = hasSuccessor // docs/files.md, "Limits": the newest file with text must not go unseen
+		g.read = hasSuccessor // docs/sources/files.md, "Limits": the newest file with text must not go unseen
 		hasSuccessor = hasSuccessor || g.name != "" && len(g.lines) > 0
 	}
 }
@@ -339,7 +339,7 @@ func (w *world) disturb() {
 		}
 		if w.text != unique {
 			w.catchUp()
-			defer w.catchUp() // docs/files.md, "Limits": or the next file is taken for this one saved again
+			defer w.catchUp() // docs/sources/files.md, "Limits": or the next file is taken for this one saved again
 		}
 		w.note("%s", []string{2: "remove", 3: "move away", 4: "truncate"}[kind])
 		switch kind {
@@ -454,7 +454,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		w.losses = append(w.losses, loss)
 		w.note("report: %d bytes after %d", loss.Bytes, loss.Offset)
 	}
-	if !hasBirthTimes(t, top) { // docs/files.md, "Limits"
+	if !hasBirthTimes(t, top) { // docs/sources/files.md, "Limits"
 		w.text = unique
 	}
 	if *program != "" {

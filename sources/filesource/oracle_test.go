@@ -90,7 +90,7 @@ func (w *world) checkReports() {
 				return g.stored < len(g.lines) && loss.Offset == copied && loss.Bytes == all-copied
 			})
 		}
-		for range g.leftEmpty { // docs/files.md, "Limits": nothing identifies an empty file with another inode
+		for range g.leftEmpty { // docs/sources/files.md, "Limits": nothing identifies an empty file with another inode
 			causes = append(causes, func(report int) bool { return w.losses[report].Offset+w.losses[report].Bytes == 0 })
 		}
 	}
@@ -105,7 +105,7 @@ func (w *world) checkReports() {
 }
 
 // needsReport is true if weir saw lines that are lost, or followed the file and was not there to see them.
-// docs/files.md, "Limits", leaves out text that is added to a rotation meanwhile.
+// docs/sources/files.md, "Limits", leaves out text that is added to a rotation meanwhile.
 func (g *generation) needsReport() bool {
 	missedTheEnd := g.name == "" && g.unwatched && !g.rotated && g.seen > 0
 	return g.stored < g.seen || g.stored < len(g.lines) && missedTheEnd

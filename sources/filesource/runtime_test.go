@@ -116,7 +116,7 @@ func testContainerHistories(t *testing.T) {
 					c.fail("%.60q is stored %d times; %v; %d rereads", record, copies[record], c.losses, c.rereads)
 				}
 			}
-			// docs/files.md, "Limits": an empty file that is replaced may be reported.
+			// docs/sources/files.md, "Limits": an empty file that is replaced may be reported.
 			hadText := func(l Loss) bool { return l.Offset+l.Bytes > 0 }
 			if len(copies) != len(c.printed) || slices.ContainsFunc(c.losses, hadText) || c.rereads > 0 {
 				c.fail("%d records for %d; %v; %d rereads", len(copies), len(c.printed), c.losses, c.rereads)

@@ -55,7 +55,7 @@ func (c *duplicateCounter) AppendNumbered(n wab.Numbering, from record.Source, d
 }
 
 // writerOf returns the name under which the log remembers a request. It is a hash of what makes two
-// requests the same: see docs/sources.md, "Deduplication".
+// requests the same: see docs/sources/http.md, "Deduplication".
 func (s *Source) writerOf(r *http.Request, digest string) wab.Writer {
 	identifies := func(header string) bool { return s.identifies(r, header) }
 	return s.hashRequest(r, identifies, digest+allHeaders)

@@ -149,7 +149,7 @@ func zstandard(t *testing.T, text string) string {
 	return string(w.EncodeAll([]byte(text), nil))
 }
 
-// Checks the table in docs/sources.md, "Responses".
+// Checks the table in docs/sources/http.md, "Responses".
 func TestProtocolResponses(t *testing.T) {
 	e := start(t, Options{})
 	const jsonType, protobuf = "application/json", "application/x-protobuf"

@@ -67,7 +67,7 @@ type Options struct {
 	MoveElsewhere func(ctx context.Context, path string, messages []*Message) (int, error)
 }
 
-// Broker serves queues on a listener (docs/weida-protocol.md, "Queues"). Messages arrive as one-way
+// Broker serves queues on a listener (docs/weida/protocol.md, "Queues"). Messages arrive as one-way
 // transfers or as requests; a request is confirmed with the level of the queue's store. Each
 // message is delivered to subscribers that have granted credit until one reports it Processed. A
 // Broker is safe for concurrent use.

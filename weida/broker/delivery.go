@@ -168,7 +168,7 @@ func (s *queueServer) releaseLocked(c *consumer, match func(Key) bool) {
 }
 
 // begunLocked returns the message that c is taken to have begun on, or 0 if there is none
-// (docs/weida-protocol.md, "Attempts").
+// (docs/weida/protocol.md, "Attempts").
 func (s *queueServer) begunLocked(c *consumer, match func(Key) bool) Seq {
 	if s.forwarded { // the link is a node's, which returns the message that its consumer had begun on
 		return 0

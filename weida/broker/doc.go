@@ -2,7 +2,7 @@
 // and a server that exposes queues on a listener.
 //
 // A Broker accepts one-way transfers and exchanges at the path of each queue, and delivers the
-// messages to subscribers that have granted credit (docs/weida-protocol.md, "Queues"). Each queue
+// messages to subscribers that have granted credit (docs/weida/protocol.md, "Queues"). Each queue
 // has a byte limit, which includes bodies that are still being read. With a PagedStore the messages
 // stay in the store, and memory holds those about to be delivered. Queues do not delay each other, and a
 // stalled consumer does not delay other consumers.

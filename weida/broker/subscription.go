@@ -89,7 +89,7 @@ func (q *Queue) findHeld(key Key) int {
 
 // Grant raises the credit of a subscription to limit deliveries in total; a lower limit changes
 // nothing. A grant that arrives before its subscription is kept; beyond HeldGrants the oldest is
-// dropped. See docs/weida-protocol.md, "Credit".
+// dropped. See docs/weida/protocol.md, "Credit".
 func (q *Queue) Grant(key Key, limit uint64) {
 	if i, exists := q.find(key); exists {
 		if limit > q.subs[i].limit {

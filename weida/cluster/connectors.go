@@ -23,7 +23,7 @@ import (
 const maxConnectors = 1000
 
 // ConnectorSpec is the desired configuration of a connector. Exactly one of From (the source of the
-// queue's messages) and To (their destination) is set. docs/connectors.md describes the addresses
+// queue's messages) and To (their destination) is set. docs/weida/connectors.md describes the addresses
 // and the other fields.
 type ConnectorSpec struct {
 	Name  string `json:"name"`

@@ -439,7 +439,7 @@ func (w *reports) interrupted(u unreported) {
 }
 
 // returnBegun returns to the owner the message that the consumer is taken to have begun on
-// (docs/weida-protocol.md, "Attempts"). The watchers must have returned.
+// (docs/weida/protocol.md, "Attempts"). The watchers must have returned.
 func (w *reports) returnBegun(consumer *weida.Consumer) {
 	u := w.oldest
 	if u.id == 0 {

@@ -1,5 +1,5 @@
 // Package connector forwards messages between a queue and another messaging system, at least once
-// in both directions. A broker runs them as docs/connectors.md describes.
+// in both directions. A broker runs them as docs/weida/connectors.md describes.
 //
 //	address               protocol              Send waits for             Receive acks with
 //	mqtt://host/TOPIC     MQTT 5, QoS 1         PUBACK with a subscriber   PUBACK

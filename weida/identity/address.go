@@ -90,7 +90,7 @@ type Address struct {
 	Path string
 }
 
-// ParseAddress parses an address (docs/weida-protocol.md, "Addresses"). Its error wraps
+// ParseAddress parses an address (docs/weida/protocol.md, "Addresses"). Its error wraps
 // ErrInvalidAddress, ErrInvalidFingerprint or ErrInvalidEndpointPath.
 func ParseAddress(s string) (Address, error) {
 	scheme, rest, ok := strings.Cut(s, "://")

@@ -141,7 +141,7 @@ type ServerTLS struct {
 	}
 }
 
-// policy decides which servers or clients to accept (docs/weida-protocol.md, "Identities").
+// policy decides which servers or clients to accept (docs/weida/protocol.md, "Identities").
 type policy struct {
 	pin   *Fingerprint // from the address; overrides trust
 	trust Trust

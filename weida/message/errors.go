@@ -12,7 +12,7 @@ import (
 )
 
 // Operation outcomes. Every error from this package wraps one of them; test with errors.Is.
-// IsDefinite reports whether the operation is known to have had no effect. See docs/weida.md, "What
+// IsDefinite reports whether the operation is known to have had no effect. See docs/weida/library.md, "What
 // each outcome means".
 var (
 	// ErrAlreadyRegistered means the listener already has an endpoint at the path.
@@ -184,7 +184,7 @@ func IsDefinite(err error) bool {
 	return untrusted
 }
 
-// stopOutcome maps the peer's stop code to the sender's error (docs/weida-protocol.md, "Stream and
+// stopOutcome maps the peer's stop code to the sender's error (docs/weida/protocol.md, "Stream and
 // connection codes").
 func stopOutcome(code uint64) error {
 	switch code {
@@ -202,7 +202,7 @@ func stopOutcome(code uint64) error {
 	return ErrTransport
 }
 
-// errorOutcome maps the code in an ERROR frame to an outcome (docs/weida-protocol.md, "Errors and
+// errorOutcome maps the code in an ERROR frame to an outcome (docs/weida/protocol.md, "Errors and
 // codes").
 func errorOutcome(code wire.ErrorCode) error {
 	switch code {
@@ -223,7 +223,7 @@ func errorOutcome(code wire.ErrorCode) error {
 	return ErrTransport
 }
 
-// closeOutcome returns the error for an operation whose link closed (docs/weida-protocol.md, "Lost
+// closeOutcome returns the error for an operation whose link closed (docs/weida/protocol.md, "Lost
 // connections").
 func closeOutcome(e *transport.CloseError) error {
 	if untrusted, ok := errors.AsType[*identity.UntrustedError](e); ok {

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-agent/weir/weida/transport"
 )
 
-// TestOutcomes checks the tables in docs/weida-protocol.md, "Errors and codes".
+// TestOutcomes checks the tables in docs/weida/protocol.md, "Errors and codes".
 func TestOutcomes(t *testing.T) {
 	closed := func(cause transport.Cause, code uint64) error { return &transport.CloseError{Cause: cause, Code: code} }
 	stop := func(code uint64) error { return &transport.StopError{Code: code} }

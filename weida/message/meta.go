@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// Guarantees holds a level for each dimension that two peers negotiate (docs/weida-protocol.md,
+// Guarantees holds a level for each dimension that two peers negotiate (docs/weida/protocol.md,
 // "Guarantees"). The zero value, called core, is the default, and every peer supports it.
 type Guarantees = wire.Guarantees
 

@@ -1,7 +1,7 @@
 // Package order is a part of package weida, which programs use instead.
 //
 // It restores the send order of a link's one-way transfers and detects gaps and duplicates
-// (docs/weida-protocol.md, "Ordering and duplicates"). It does no I/O.
+// (docs/weida/protocol.md, "Ordering and duplicates"). It does no I/O.
 package order
 
 import "sync"

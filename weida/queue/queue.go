@@ -2,10 +2,10 @@
 //
 // A [Producer] resends each message until the broker confirms it. A [Consumer] receives each message at
 // least once, and acknowledges, requeues or rejects it. Both reconnect on their own, and accept the
-// addresses of several nodes of a cluster. docs/weida-queues.md is the guide.
+// addresses of several nodes of a cluster. docs/weida/queues.md is the guide.
 package queue
 
-// recordIDExtension is the header key of Message.ID (docs/weida-protocol.md, "Admission").
+// recordIDExtension is the header key of Message.ID (docs/weida/protocol.md, "Admission").
 const recordIDExtension = 64
 
 // Message is the content of a queued message. All fields are optional.

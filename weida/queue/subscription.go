@@ -145,7 +145,7 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// close disconnects, and tells the queue whether a message was being processed (docs/weida-protocol.md,
+// close disconnects, and tells the queue whether a message was being processed (docs/weida/protocol.md,
 // "Attempts").
 func (s *subscription) close() {
 	if s.inProgress.Load() == 0 {

@@ -36,7 +36,7 @@ type identityEntry struct {
 }
 
 // identityTable ensures that live links with the same address and TLS configuration all reach the
-// same key (docs/weida-protocol.md, "Identities"). An entry is removed when its last link closes.
+// same key (docs/weida/protocol.md, "Identities"). An entry is removed when its last link closes.
 type identityTable struct {
 	mu   sync.Mutex
 	live map[identityKey]*identityEntry

@@ -16,7 +16,7 @@ import (
 var errSilent = errors.New("the peer is not responding: check that it is running and that no firewall blocks UDP")
 
 // watchSilence keeps new work off c while its peer is silent, and abandons c when waiting for the
-// peer is pointless (docs/weida-protocol.md, "Silence"). It returns when c closes.
+// peer is pointless (docs/weida/protocol.md, "Silence"). It returns when c closes.
 func (s *Peers) watchSilence(sl *slot, c *session.Conn, link transport.Watched) {
 	for link.Err() == nil {
 		silent, changed := link.Silent()

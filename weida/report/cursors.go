@@ -1,7 +1,7 @@
 // Package report is a part of package weida, which programs use instead.
 //
 // It carries progress reports from a transfer's receiver back to its sender
-// (docs/weida-protocol.md, "Reports"). The sender requests a report and reads it from Cursors; the
+// (docs/weida/protocol.md, "Reports"). The sender requests a report and reads it from Cursors; the
 // receiver writes it with a Reporter.
 package report
 
@@ -91,7 +91,7 @@ type Cursors struct {
 	rejected bool
 }
 
-// levelRejected marks a rejection (docs/weida-protocol.md, "Settlement"). No sender requests this level, so
+// levelRejected marks a rejection (docs/weida/protocol.md, "Settlement"). No sender requests this level, so
 // one that does not know it ignores the record.
 const levelRejected message.Level = 0x77656905
 

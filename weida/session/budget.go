@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file divides a fixed amount of memory among links (docs/weida-protocol.md, "Memory").
+// This file divides a fixed amount of memory among links (docs/weida/protocol.md, "Memory").
 //
 // A link pays for what it holds, not for what its limits would allow, so a few links can use much
 // and many links little. Bytes that a peer has sent cannot be refused after the fact, so the total is

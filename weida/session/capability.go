@@ -16,5 +16,5 @@ func (c *Consumer) Has(code uint64) bool { return c.conn.PeerHas(code) }
 func (c *Conn) PeerGroup() uint64 { return linkgroup.Find(c.peerCapabilities) }
 
 // Group returns a code that all links of the same consumer share, or 0 if it announces none
-// (docs/weida-protocol.md, "Groups").
+// (docs/weida/protocol.md, "Groups").
 func (c *Consumer) Group() uint64 { return c.conn.PeerGroup() }

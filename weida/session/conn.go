@@ -1,7 +1,7 @@
 // Package session is a part of package weida, which programs use instead.
 //
 // It implements the protocol on one connection: the HELLO exchange, routing streams to endpoints,
-// transfers, requests and subscriptions (docs/weida-protocol.md). Dialling and the messaging
+// transfers, requests and subscriptions (docs/weida/protocol.md). Dialling and the messaging
 // patterns live in higher layers. Package weida re-exports the names that applications need.
 package session
 
@@ -181,7 +181,7 @@ func (c *Conn) fail(code uint64, err error) {
 	c.Link.Close(code, err.Error())
 }
 
-// violation closes the link because the peer broke the protocol (docs/weida-protocol.md,
+// violation closes the link because the peer broke the protocol (docs/weida/protocol.md,
 // "Violations").
 func (c *Conn) violation(err error) error {
 	err = fmt.Errorf("%w: %w", message.ErrProtocol, err)
@@ -596,7 +596,7 @@ func (c *Conn) handleBi(w transport.SendStream, r transport.ReceiveStream) (err 
 }
 
 // handleKindless serves a stream on a transport that does not distinguish one-way streams from
-// exchanges (docs/weida-protocol.md, "Local connections"). It infers the kind from the frame and
+// exchanges (docs/weida/protocol.md, "Local connections"). It infers the kind from the frame and
 // the endpoint. If the endpoint accepts both kinds, a sequence number marks a one-way transfer. An
 // unnumbered one-way transfer is treated as an exchange, and its reply is discarded.
 func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {

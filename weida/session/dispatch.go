@@ -27,7 +27,7 @@ type decision struct {
 }
 
 // dispatch decides how to handle an incoming stream, given its kind and the endpoint at its path.
-// It implements the table in docs/weida-protocol.md, "Endpoints and refusals". A refusal never
+// It implements the table in docs/weida/protocol.md, "Endpoints and refusals". A refusal never
 // closes the link.
 func dispatch(kind routeKind, half wire.Half, draining bool) decision {
 	exchange := half == wire.Initiating

@@ -132,7 +132,7 @@ func (c *Conn) stopConsuming(ctx context.Context) {
 }
 
 // Close closes the link with code. A consumer that works on no delivery says so with CANCELED instead
-// (docs/weida-protocol.md, "Attempts").
+// (docs/weida/protocol.md, "Attempts").
 func (c *Conn) Close(code uint64, text string) {
 	if c.leftIdle.Load() || c.Consumes.Load() && c.taken.Load() == 0 {
 		code = transport.CodeCanceled
@@ -161,7 +161,7 @@ const (
 )
 
 // sendLeaving opens a one-way stream and resets it with SHUTDOWN before the first byte
-// (docs/weida-protocol.md, "Leaving"). A listener sends this to announce its shutdown; the dialling
+// (docs/weida/protocol.md, "Leaving"). A listener sends this to announce its shutdown; the dialling
 // side sends it once it has read all replies. It reports whether the signal was sent.
 func (c *Conn) sendLeaving(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, leavingGrace)

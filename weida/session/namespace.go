@@ -21,7 +21,7 @@ type Namespace struct {
 	Done   chan struct{} // closed by Close
 	// Unknown, if set, is told of each subscription to a path without an endpoint.
 	Unknown atomic.Pointer[func(path string, c *Consumer)]
-	// Group, if not 0, is the group code that new links announce (docs/weida-protocol.md, "Groups").
+	// Group, if not 0, is the group code that new links announce (docs/weida/protocol.md, "Groups").
 	Group atomic.Uint64
 
 	subs subscriptions

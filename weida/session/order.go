@@ -13,7 +13,7 @@ import (
 )
 
 // numbering assigns sequence numbers to a link's outgoing one-way transfers, per path
-// (docs/weida-protocol.md, "Ordering and duplicates"). The map stays small, since it only holds
+// (docs/weida/protocol.md, "Ordering and duplicates"). The map stays small, since it only holds
 // paths that this side sends to.
 type numbering struct {
 	mu   sync.Mutex

@@ -22,7 +22,7 @@ func TestClosedEndpointKeepsNothing(t *testing.T) {
 	}
 }
 
-// TestDispatch checks the table in docs/weida-protocol.md, "Endpoints and refusals".
+// TestDispatch checks the table in docs/weida/protocol.md, "Endpoints and refusals".
 func TestDispatch(t *testing.T) {
 	accept := decision{accept: true}
 	unknown := decision{stop: transport.CodeUnknownEndpoint}

@@ -103,7 +103,7 @@ func (c *Consumer) Guarantees() message.Guarantees { return c.conn.Agreed.Guaran
 func (c *Consumer) Done() <-chan struct{} { return c.conn.Link.Done() }
 
 // Interrupted reports whether the link has ended while the consumer may have been working on a delivery
-// (docs/weida-protocol.md, "Attempts").
+// (docs/weida/protocol.md, "Attempts").
 func (c *Consumer) Interrupted() bool {
 	select {
 	case <-c.Done():
@@ -118,7 +118,7 @@ func (c *Consumer) Interrupted() bool {
 }
 
 // Abandoned reports whether the consumer has closed the link and said that it was working on a delivery. That
-// delivery has arrived, even if the close overtook its receipt (docs/weida-protocol.md, "Attempts").
+// delivery has arrived, even if the close overtook its receipt (docs/weida/protocol.md, "Attempts").
 func (c *Consumer) Abandoned() bool {
 	if !c.Interrupted() {
 		return false

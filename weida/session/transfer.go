@@ -160,7 +160,7 @@ func (t *OutgoingTransfer) reset() {
 func (t *OutgoingTransfer) Cursors() *report.Cursors { return t.cursors }
 
 // Receipt signals that the peer's transport has received every byte of a finished transfer, and its
-// end. It does not mean that the peer's application has read it (docs/weida-protocol.md,
+// end. It does not mean that the peer's application has read it (docs/weida/protocol.md,
 // "Receipts").
 type Receipt struct {
 	conn    *Conn

@@ -3,7 +3,7 @@ package transport
 import "strconv"
 
 // Application error codes for stopping or resetting a stream and for closing a link
-// (docs/weida-protocol.md, "Stream and connection codes"). The first unassigned code is 10.
+// (docs/weida/protocol.md, "Stream and connection codes"). The first unassigned code is 10.
 const (
 	CodeNoError           uint64 = 0 // an orderly close
 	CodeInternal          uint64 = 1 // a local failure that the peer can do nothing about

@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// Receipt reports whether a stream reached the peer's transport (docs/weida-protocol.md,
+// Receipt reports whether a stream reached the peer's transport (docs/weida/protocol.md,
 // "Receipts"). It does not show that the peer's application read anything. It settles with:
 //
 //   - nil once the peer's transport has every byte and the end of the stream;

@@ -68,7 +68,7 @@ type Kindless interface {
 }
 
 // Parked is implemented by links whose accepting side opens streams on connections that the
-// dialling side has parked for it (docs/weida-protocol.md, "Local connections").
+// dialling side has parked for it (docs/weida/protocol.md, "Local connections").
 type Parked interface {
 	// OpenParked is like OpenUni, but returns ErrNoParked unless it gets a stream slot and a parked
 	// connection within timeout.

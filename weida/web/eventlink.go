@@ -141,7 +141,7 @@ func (s *eventStream) Done() <-chan struct{}                { return s.ctx.Done(
 func (s *eventStream) Err() error                           { return context.Cause(s.ctx) }
 func (s *eventStream) Receipt() (*transport.Receipt, error) { return nil, transport.ErrNoReceipt }
 
-// serverEvent is the data of a server-sent event (docs/weida-protocol.md, "Server-sent events"). It is
+// serverEvent is the data of a server-sent event (docs/weida/protocol.md, "Server-sent events"). It is
 // JSON because the bare format cannot carry carriage returns or binary data.
 type serverEvent struct {
 	Topic       string  `json:"topic"`

@@ -1,5 +1,5 @@
 // Package web is weida's Web binding: the same endpoints over HTTPS, for browsers and for networks
-// that block UDP (docs/weida-web.md). A program that does not import it does not link it.
+// that block UDP (docs/weida/web.md). A program that does not import it does not link it.
 //
 // To listen, add a binding to a Listener:
 //
@@ -32,7 +32,7 @@ import (
 	"github.com/weir-agent/weir/weida/web/internal/mux"
 )
 
-// The paths and WebSocket subprotocols of a binding (docs/weida-protocol.md, "Web connections").
+// The paths and WebSocket subprotocols of a binding (docs/weida/protocol.md, "Web connections").
 const (
 	socketPath    = "/weida"
 	eventsPath    = "/weida/events"

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// kind is the first byte of a frame (docs/weida-raft.md, "Wire format").
+// kind is the first byte of a frame (docs/weida/raft.md, "Wire format").
 type kind uint8
 
 const (

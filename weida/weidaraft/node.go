@@ -5,7 +5,7 @@
 // so none waits for another.
 //
 // Nodes authenticate each other with mutual TLS, and a server's ID is the fingerprint of its key. Use
-// [Server] for the entries of a Raft configuration. docs/weida-raft.md has the guide and the wire format,
+// [Server] for the entries of a Raft configuration. docs/weida/raft.md has the guide and the wire format,
 // and the directory kvstore has a complete program.
 package weidaraft
 

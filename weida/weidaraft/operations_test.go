@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The tests in this file follow docs/weida-raft.md, "Operations".
+// The tests in this file follow docs/weida/raft.md, "Operations".
 
 // operate runs a test on a group of three replicas that have committed some writes.
 func operate(t *testing.T, test func(c *cluster)) {

@@ -11,7 +11,7 @@ type Record struct {
 	Offset uint64
 }
 
-// cursorHeader is the header of a CURSOR (docs/weida-protocol.md, "Reports").
+// cursorHeader is the header of a CURSOR (docs/weida/protocol.md, "Reports").
 type cursorHeader struct {
 	ReportID uint64 `cbor:"0,keyasint"`
 }

@@ -1,6 +1,6 @@
 package wire
 
-// Keys of a DATA header (docs/weida-protocol.md, "DATA headers").
+// Keys of a DATA header (docs/weida/protocol.md, "DATA headers").
 const (
 	dataEndpoint = iota
 	dataContentLen

@@ -2,7 +2,7 @@ package wire
 
 import "fmt"
 
-// Keys of an ERROR header (docs/weida-protocol.md, "Errors and codes").
+// Keys of an ERROR header (docs/weida/protocol.md, "Errors and codes").
 const (
 	errorCode = iota
 	errorMessage

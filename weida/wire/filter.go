@@ -8,7 +8,7 @@ const (
 	wildcardRest     = "#" // zero or more segments; only valid as the last segment
 )
 
-// CheckFilter fails with ErrFilter if a filter breaks the grammar (docs/weida-protocol.md, "Topics
+// CheckFilter fails with ErrFilter if a filter breaks the grammar (docs/weida/protocol.md, "Topics
 // and filters"): segments are split at '.', "*" and "#" must be whole segments, and "#" must be the
 // last. Everything else is literal, and the empty filter matches every topic.
 func CheckFilter(filter string) error {

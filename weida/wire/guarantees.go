@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Keys of a guarantee set (docs/weida-protocol.md, "Guarantees").
+// Keys of a guarantee set (docs/weida/protocol.md, "Guarantees").
 const (
 	guaranteeDelivery = iota
 	guaranteeAcknowledgement

@@ -1,6 +1,6 @@
 package wire
 
-// Keys of a HELLO (docs/weida-protocol.md, "Negotiation").
+// Keys of a HELLO (docs/weida/protocol.md, "Negotiation").
 const (
 	helloVersions = iota
 	helloMaxHeaderBytes
@@ -11,7 +11,7 @@ const (
 	helloRequired
 )
 
-// Capability codes (docs/weida-protocol.md, "Extensions").
+// Capability codes (docs/weida/protocol.md, "Extensions").
 const (
 	// CapabilityBatchFrames advertises support for BATCH frames.
 	CapabilityBatchFrames = 0x77656901

@@ -3,7 +3,7 @@ package wire
 import "fmt"
 
 // Level is the stage a message has reached, as stated in a report or a confirm
-// (docs/weida-protocol.md, "Levels"). Levels 0 to 5 are defined and 6 to 15 are reserved. Levels
+// (docs/weida/protocol.md, "Levels"). Levels 0 to 5 are defined and 6 to 15 are reserved. Levels
 // from 16 up are application-defined; weida passes them through.
 type Level uint64
 

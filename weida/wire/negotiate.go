@@ -66,7 +66,7 @@ func (e *NegotiateError) Error() string {
 	return "negotiate: " + e.Reason.Name()
 }
 
-// Negotiate computes what two HELLOs agree on (docs/weida-protocol.md, "Negotiation"). Both sides
+// Negotiate computes what two HELLOs agree on (docs/weida/protocol.md, "Negotiation"). Both sides
 // get the same guarantees from the same two frames. The error is a *NegotiateError.
 func Negotiate(ours, theirs *Hello) (Agreed, error) {
 	version, found := uint64(0), false

@@ -2,7 +2,7 @@ package wire
 
 import "fmt"
 
-// Kind is the kind of a frame (docs/weida-protocol.md, "Frames").
+// Kind is the kind of a frame (docs/weida/protocol.md, "Frames").
 type Kind uint8
 
 // Frame kinds. Kinds below 64 belong to the base protocol, and 7 is the first unassigned one.

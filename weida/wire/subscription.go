@@ -1,6 +1,6 @@
 package wire
 
-// Keys of SUBSCRIBE, UNSUBSCRIBE and CREDIT headers (docs/weida-protocol.md, "Topics and filters"
+// Keys of SUBSCRIBE, UNSUBSCRIBE and CREDIT headers (docs/weida/protocol.md, "Topics and filters"
 // and "Credit").
 const (
 	subscriptionEndpoint = iota

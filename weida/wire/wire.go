@@ -22,7 +22,7 @@
 // message rose by factors of 1.4 and 1.6 in process, and 1.1 and 1.3 over QUIC (medians of 7
 // alternating runs).
 //
-// Both codecs follow the same rules (docs/weida-protocol.md, "Headers"), and both use datacbor.go
+// Both codecs follow the same rules (docs/weida/protocol.md, "Headers"), and both use datacbor.go
 // to validate the values of unknown keys.
 //
 // # Errors

@@ -13,7 +13,7 @@
 // A message is one or more frames, and arrives whole or not at all. Send copies the frames into a queue, so the
 // caller may reuse them. The frames that Receive returns belong to the caller.
 //
-// ZeroMQ has no acknowledgements: the messages in transit when a connection ends are lost. docs/zeromq.md is the
+// ZeroMQ has no acknowledgements: the messages in transit when a connection ends are lost. docs/weida/zeromq.md is the
 // guide.
 package zmq
 

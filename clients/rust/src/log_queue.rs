@@ -1,4 +1,4 @@
-//! The queue behind [`LogWriter`](crate::LogWriter). See docs/clients.md, "Log handlers".
+//! The queue behind [`LogWriter`](crate::LogWriter). See docs/guides/clients.md, "Log handlers".
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;

@@ -32,7 +32,7 @@ export class WeidaError extends Error {
   }
 }
 
-/** Stream and connection codes (docs/weida-protocol.md). */
+/** Stream and connection codes (docs/weida/protocol.md). */
 export const Code = {
   none: 0, violation: 2, canceled: 3, negotiation: 4, limit: 5, shutdown: 6, rejected: 7, unknownEndpoint: 8,
   unsupported: 9,

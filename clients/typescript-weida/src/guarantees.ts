@@ -1,4 +1,4 @@
-// Guarantee sets and their negotiation (docs/weida-protocol.md, "Guarantees").
+// Guarantee sets and their negotiation (docs/weida/protocol.md, "Guarantees").
 import { Major, type Reader } from "./bytes.js";
 import { check } from "./errors.js";
 

@@ -1,4 +1,4 @@
-// The dialling side of the web frames (docs/weida-protocol.md, "Web frames"), for whole messages.
+// The dialling side of the web frames (docs/weida/protocol.md, "Web frames"), for whole messages.
 import { concat, Reader, toText, utf8, varint } from "./bytes.js";
 import { check, Code, Invalid, WeidaError } from "./errors.js";
 

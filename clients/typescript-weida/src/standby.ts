@@ -1,4 +1,4 @@
-// One subscription for each broker or cluster, among several connections (docs/weida-protocol.md, "Groups").
+// One subscription for each broker or cluster, among several connections (docs/weida/protocol.md, "Groups").
 import type { Connection } from "./connection.js";
 import { Code, WeidaError } from "./errors.js";
 import type { Link } from "./link.js";

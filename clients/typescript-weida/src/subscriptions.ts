@@ -191,7 +191,7 @@ export async function consumeWith(
       timer = undefined;
       if (!c.final) link.send(encodeFrame(Kind.credit, { ...subscription, limit: BigInt((granted = allowed)) }));
     };
-    // The code tells the queue whether a message was being worked on (docs/weida-protocol.md, "Attempts").
+    // The code tells the queue whether a message was being worked on (docs/weida/protocol.md, "Attempts").
     let working = 0;
     c.closeCode = (): number => (working === 0 ? Code.canceled : Code.none);
     link.send(encodeFrame(Kind.subscribe, subscription));

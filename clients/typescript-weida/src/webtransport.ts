@@ -1,4 +1,4 @@
-// WebTransport as a socket, with a lane for each long half of a stream (docs/weida-protocol.md, "WebTransport").
+// WebTransport as a socket, with a lane for each long half of a stream (docs/weida/protocol.md, "WebTransport").
 import { concat, Reader } from "./bytes.js";
 import { Invalid, WeidaError } from "./errors.js";
 import { ofHalf, readWebFrame, type Socket } from "./link.js";

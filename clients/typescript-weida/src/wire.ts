@@ -1,4 +1,4 @@
-// The frames of weida wire version 0 (docs/weida-protocol.md). Fields have the protocol's names.
+// The frames of weida wire version 0 (docs/weida/protocol.md). Fields have the protocol's names.
 import { concat, head, Major, Reader, utf8, varint } from "./bytes.js";
 import { check } from "./errors.js";
 import { CORE, type Guarantees, meets, readGuarantees, weaker } from "./guarantees.js";

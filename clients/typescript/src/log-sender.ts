@@ -1,4 +1,4 @@
-/** The parts that the pino transport and destination share. See docs/clients.md, "Log handlers". */
+/** The parts that the pino transport and destination share. See docs/guides/clients.md, "Log handlers". */
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, call, connectOnce, connections } from "./client.js";

@@ -1,5 +1,5 @@
 // Package field reads the fields that a sink's settings name, from a record's JSON or from its origin.
-// docs/fields.md specifies the notation and the fallbacks. A record is parsed only when a field needs it.
+// docs/reference/fields.md specifies the notation and the fallbacks. A record is parsed only when a field needs it.
 package field
 
 import (
@@ -57,7 +57,7 @@ func Parse(text string) (Template, error) {
 		_, known := builtin[r.name]
 		if !known && !isPath(r.name) {
 			return Template{}, fmt.Errorf("{%s} is unknown: write {.%[1]s} for a field of the record's JSON, "+
-				"or see docs/fields.md", r.name)
+				"or see docs/reference/fields.md", r.name)
 		}
 		t.refs = append(t.refs, r)
 		t.tail = after

@@ -68,7 +68,7 @@ func ParseTime(text string) (time.Time, bool) {
 	return written.Clock.UTC(), err == nil
 }
 
-// ReadTime reads the formats that docs/fields.md, "Timestamps", lists.
+// ReadTime reads the formats that docs/reference/fields.md, "Timestamps", lists.
 func ReadTime(text string) (WrittenTime, error) {
 	const longest, afterDate = 100, len(time.DateOnly)
 	text = strings.Trim(text, " []")

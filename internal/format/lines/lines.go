@@ -1,5 +1,5 @@
 // Package lines splits text into lines, by the same rules for followed files, weir push and the HTTP
-// source. docs/files.md, "Line splitting and encodings", states them.
+// source. docs/sources/files.md, "Line splitting and encodings", states them.
 package lines
 
 import (

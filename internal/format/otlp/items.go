@@ -26,8 +26,8 @@ type item struct {
 }
 
 // Items returns one JSON object for each log record, span or data point of a request that has passed Check.
-// docs/fields.md, "OpenTelemetry items", describes them. The bytes are valid until the next one. They are nil for
-// an item that is too large, or for which reserve fails.
+// docs/reference/fields.md, "OpenTelemetry items", describes them. The bytes are valid until the next one.
+// They are nil for an item that is too large, or for which reserve fails.
 //
 // An item's id is computed from these bytes, so a change would store resent items twice.
 func (s Signal) Items(request []byte, tenant string, reserve storedhttp.Reserve) (iter.Seq[[]byte], error) {

@@ -22,7 +22,7 @@ func TestEncodingMatchesTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/format.md")
+	page, err := os.ReadFile("../../../docs/reference/format.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestEncodingMatchesTheDocs(t *testing.T) {
 		want = append(want, part...)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the example of docs/format.md is stored as\n%x, the page says\n%x", got, want)
+		t.Errorf("the example of docs/reference/format.md is stored as\n%x, the page says\n%x", got, want)
 	}
 }
 

@@ -1,5 +1,5 @@
 // Package compattest fails a test when a change breaks what a release has promised. The promises
-// are the lines of the files in snapshots/; see docs/compatibility.md.
+// are the lines of the files in snapshots/; see docs/reference/compatibility.md.
 //
 // This package's own tests guard what can be seen from outside: the Go API, JSON, metrics and the
 // other clients. Commands, settings and routes are guarded by tests next to their code.
@@ -99,7 +99,7 @@ func Check(t *testing.T, facts Facts, snapshots ...string) {
 	added, err := check(dir, facts, os.Getenv("SNAPSHOTS") == "record", snapshots)
 	if err != nil {
 		t.Errorf("%v\nThis breaks programs written against a release: keep the old form next to the new one. "+
-			"See docs/compatibility.md.", err)
+			"See docs/reference/compatibility.md.", err)
 	}
 	if added > 0 {
 		t.Logf("%d facts are new; make snapshots records them", added)

@@ -45,7 +45,7 @@ func goList(t *testing.T) []listed {
 // A package that users can import is on the page of the Go API, or its first sentence names the one to use.
 func TestUsersFindTheirPackage(t *testing.T) {
 	testtier.Extended(t)
-	page, err := os.ReadFile("../../../docs/compatibility.md")
+	page, err := os.ReadFile("../../../docs/reference/compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestUsersFindTheirPackage(t *testing.T) {
 			continue
 		}
 		if named := plugin.MatchString(name) || strings.Contains(string(page), "`"+name+"`"); named == strings.Contains(p.Doc, " instead") {
-			t.Errorf("%s: docs/compatibility.md names it: %v; its first sentence is %q", name, named, p.Doc)
+			t.Errorf("%s: docs/reference/compatibility.md names it: %v; its first sentence is %q", name, named, p.Doc)
 		}
 	}
 }

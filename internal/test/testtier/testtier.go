@@ -1,4 +1,4 @@
-// Package testtier keeps slow tests out of go test -short, and out of make test. docs/testing.md describes the tiers.
+// Package testtier keeps slow tests out of go test -short, and out of make test. docs/development/testing.md describes the tiers.
 package testtier
 
 import (

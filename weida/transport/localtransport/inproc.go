@@ -1,7 +1,7 @@
 // Package localtransport is a part of package weida, which programs use instead.
 //
 // It implements weida links within a process, and between processes on one machine over Unix
-// sockets or Windows named pipes (docs/weida-protocol.md, "Local connections"). There is no TLS, no
+// sockets or Windows named pipes (docs/weida/protocol.md, "Local connections"). There is no TLS, no
 // idle timeout and no link-level flow control.
 //
 // In-process peers have no identity, and each stream is a memory buffer. Over sockets and pipes,

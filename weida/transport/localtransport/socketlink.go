@@ -409,7 +409,7 @@ func (c controlSend) Write(p []byte) (n int, err error) {
 var errControlStopped = &transport.StopError{Code: transport.CodeCanceled}
 
 // Close finishes the control stream but keeps the connection. The dialling side sends nothing,
-// because some peers treat the end of its stream as closing the link (docs/weida-protocol.md,
+// because some peers treat the end of its stream as closing the link (docs/weida/protocol.md,
 // "Local connections").
 func (c controlSend) Close() error {
 	if c.link.info.Dialled {

@@ -2,7 +2,7 @@
 //
 // It implements links over QUIC. Only weida/web imports quic-go too.
 //
-// A link is one QUIC connection with TLS 1.3 and the ALPN token weida/0 (docs/weida-protocol.md,
+// A link is one QUIC connection with TLS 1.3 and the ALPN token weida/0 (docs/weida/protocol.md,
 // "Connections"). Flow control windows are fixed, so a peer can make this side buffer at most
 // StreamReceiveWindow per stream and ConnectionReceiveWindow per link. 0-RTT and session resumption
 // are disabled, so every link performs a full handshake and runs the verifier.

@@ -4,7 +4,7 @@
 //	kvstore DIR MEMBER...  run the node in DIR; each MEMBER is FINGERPRINT@host:port
 //
 // A node uses its port for Raft over UDP, and for HTTP over TCP. The HTTP API has no authentication.
-// docs/weida-raft.md shows how to start three nodes.
+// docs/weida/raft.md shows how to start three nodes.
 package main
 
 import (

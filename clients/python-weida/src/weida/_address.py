@@ -1,4 +1,4 @@
-"""Addresses (docs/weida-protocol.md, "Addresses")."""
+"""Addresses (docs/weida/protocol.md, "Addresses")."""
 
 from __future__ import annotations
 

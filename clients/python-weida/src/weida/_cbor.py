@@ -1,4 +1,4 @@
-"""A reader for the subset of CBOR that headers may use (docs/weida-protocol.md, "Headers").
+"""A reader for the subset of CBOR that headers may use (docs/weida/protocol.md, "Headers").
 
 General decoders accept what the protocol forbids, such as tags and unordered keys, and do not
 report it. Headers are encoded with cbor2.

@@ -1,4 +1,4 @@
-"""The chunks of a Unix socket, without I/O (docs/weida-protocol.md, "Local connections")."""
+"""The chunks of a Unix socket, without I/O (docs/weida/protocol.md, "Local connections")."""
 
 from __future__ import annotations
 

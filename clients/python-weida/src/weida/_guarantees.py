@@ -1,4 +1,4 @@
-"""Guarantee sets (docs/weida-protocol.md, "Guarantees").
+"""Guarantee sets (docs/weida/protocol.md, "Guarantees").
 
 A set maps dimensions to levels, and omits those at their default.
 """

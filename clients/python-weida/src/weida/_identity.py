@@ -1,4 +1,4 @@
-"""Keys, and whom to trust (docs/weida-protocol.md, "Identities")."""
+"""Keys, and whom to trust (docs/weida/protocol.md, "Identities")."""
 
 from __future__ import annotations
 
@@ -178,7 +178,7 @@ class Trust:
 
 
 def _others_can_write(folder: Path) -> bool:
-    """Follows docs/security.md, "Directories that others can write to"."""
+    """Follows docs/operations/security.md, "Directories that others can write to"."""
     info = folder.stat()
     if info.st_uid not in (0, os.geteuid()) or info.st_mode & stat.S_IWOTH:
         return True

@@ -1,4 +1,4 @@
-"""Producing to and consuming from a broker's queue (docs/weida-protocol.md, "Queues")."""
+"""Producing to and consuming from a broker's queue (docs/weida/protocol.md, "Queues")."""
 
 from __future__ import annotations
 
@@ -211,7 +211,7 @@ class AsyncConsumer(_Dialler):
         self._inbox.end(error)
 
     def _close_code(self, session: Session) -> _wire.Code:
-        """Tells the queue whether a message was being worked on (docs/weida-protocol.md, "Attempts")."""
+        """Tells the queue whether a message was being worked on (docs/weida/protocol.md, "Attempts")."""
         subscription = self._subscriptions.get(session)
         return _wire.Code.CANCELED if subscription and subscription.idle else _wire.Code.NO_ERROR
 

@@ -116,7 +116,7 @@ class Link:
     def __init__(self, quic: Connection, send: Callable[[bytes, Any], None], on_close: Callable[[], None]) -> None:
         self.dialled = quic.configuration.is_client
         self.closure: Closure | None = None
-        self.silent = False  # docs/weida-protocol.md, "Silence"
+        self.silent = False  # docs/weida/protocol.md, "Silence"
         self.on_connection_id: Callable[[bytes, bool], None] = lambda cid, issued: None
         self._quic, self._send, self._on_close = quic, send, on_close
         self._loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""Order by sequence numbers, which Unix sockets need (docs/weida-protocol.md, "Ordering and duplicates")."""
+"""Order by sequence numbers, which Unix sockets need (docs/weida/protocol.md, "Ordering and duplicates")."""
 
 from __future__ import annotations
 

@@ -233,7 +233,7 @@ class Session:
         return reply
 
     def leave(self) -> None:
-        """Tells the peer that this side is leaving (docs/weida-protocol.md, "Leaving")."""
+        """Tells the peer that this side is leaving (docs/weida/protocol.md, "Leaving")."""
         if not self._leaving and self.theirs and _wire.LEAVING in self.theirs.capabilities:
             self.link.reset(self.link.next_stream(True), Code.SHUTDOWN)
         self._leaving = True

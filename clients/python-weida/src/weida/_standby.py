@@ -1,4 +1,4 @@
-"""One subscription for each broker or cluster, among several connections (docs/weida-protocol.md, "Groups")."""
+"""One subscription for each broker or cluster, among several connections (docs/weida/protocol.md, "Groups")."""
 
 from __future__ import annotations
 

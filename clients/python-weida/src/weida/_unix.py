@@ -1,4 +1,4 @@
-"""One connection over Unix sockets (docs/weida-protocol.md, "Local connections").
+"""One connection over Unix sockets (docs/weida/protocol.md, "Local connections").
 
 It has the methods and events of a QUIC link, and names its streams as QUIC does. The peer's streams get their ids in
 the order in which they must be delivered.

@@ -1,4 +1,4 @@
-"""The frames of docs/weida-protocol.md, without I/O. A frame's fields are in the order of their keys."""
+"""The frames of docs/weida/protocol.md, without I/O. A frame's fields are in the order of their keys."""
 
 from __future__ import annotations
 

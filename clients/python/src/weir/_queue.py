@@ -1,4 +1,4 @@
-"""The queue behind the logging handler. See docs/clients.md, "Log handlers"."""
+"""The queue behind the logging handler. See docs/guides/clients.md, "Log handlers"."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ class Pipeline:
 
     A record is queued until next_chunk returns it, and in flight after that. The pipeline holds up
     to max_records frames totaling max_bytes, or a single larger frame. It resends records to a
-    daemon that is up for resend seconds. See docs/wire.md, "What a producer does".
+    daemon that is up for resend seconds. See docs/reference/wire.md, "What a producer does".
 
     A record leaves the FIFO only for its callback, so that an exception cannot lose it. After an
     exception in next_chunk, received or lost, call lost.

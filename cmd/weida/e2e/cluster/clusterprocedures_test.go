@@ -45,7 +45,7 @@ func newSite(t *testing.T, size int) *site {
 // step runs a code block of a section of the manual, counting from 1.
 func (s *site) step(heading string, block int) (output string, err error) {
 	blocks := regexp.MustCompile("(?s)```(?:sh|shell)\n(.*?)```").
-		FindAllStringSubmatch(weidatest.Section(s.t, "../../../../docs/cluster.md", heading), -1)
+		FindAllStringSubmatch(weidatest.Section(s.t, "../../../../docs/weida/cluster.md", heading), -1)
 	cmd := exec.CommandContext(s.t.Context(), "sh", "-ec", blocks[block-1][1])
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), "PATH="+s.dir+":"+os.Getenv("PATH"))

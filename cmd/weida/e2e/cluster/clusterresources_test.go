@@ -174,7 +174,7 @@ func TestClusterRestoresWhatIsMissing(t *testing.T) {
 	s.wantLines(1, restore, "format version 2")
 }
 
-// The commands of docs/cluster-api.md work, and creating twice succeeds.
+// The commands of docs/weida/cluster-api.md work, and creating twice succeeds.
 func TestClusterAPIPage(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil && os.Getenv("CI") != "true" {
 		t.Skip("curl is missing")
@@ -188,7 +188,7 @@ func TestClusterAPIPage(t *testing.T) {
 	for _, heading := range []string{
 		"With the command", "With the command", "Create or update", "Create or update", "With the API",
 	} {
-		_, script, _ := strings.Cut(weidatest.Section(t, "../../../../docs/cluster-api.md", heading), "```shell\n")
+		_, script, _ := strings.Cut(weidatest.Section(t, "../../../../docs/weida/cluster-api.md", heading), "```shell\n")
 		script, _, _ = strings.Cut(script, "```")
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
 		cmd.Dir = dir

@@ -9,7 +9,7 @@ import (
 )
 
 // site is a cluster on which a test runs commands. One from newSite is under load, and lets the test follow
-// docs/cluster.md: its queue /orders has clients with a ledger, and /kept has a backlog that nobody consumes before
+// docs/weida/cluster.md: its queue /orders has clients with a ledger, and /kept has a backlog that nobody consumes before
 // the end.
 type site struct {
 	t       *testing.T

@@ -35,7 +35,7 @@ func script(text string) (commands string, n int) {
 	return b.String(), n
 }
 
-// TestDocumentWorks runs the shell examples in docs/weida.md.
+// TestDocumentWorks runs the shell examples in docs/weida/library.md.
 func TestDocumentWorks(t *testing.T) {
 	testtier.Full(t)
 	bash, err := exec.LookPath("bash")
@@ -52,7 +52,7 @@ func TestDocumentWorks(t *testing.T) {
 	if err := os.Symlink(weidatest.Binary(t), filepath.Join(dir, "bin", "weida")); err != nil {
 		t.Fatal(err)
 	}
-	commands, n := script(weidatest.Section(t, "../../../../docs/weida.md", "From the shell"))
+	commands, n := script(weidatest.Section(t, "../../../../docs/weida/library.md", "From the shell"))
 	if n < 10 {
 		t.Errorf("got %d commands, want at least 10", n)
 	}
@@ -66,9 +66,9 @@ func TestDocumentWorks(t *testing.T) {
 	}
 }
 
-// docs/broker-configuration.md matches the output of `make docs`.
+// docs/weida/broker-configuration.md matches the output of `make docs`.
 func TestConfigReferenceIsCurrent(t *testing.T) {
-	const file = "../../../../docs/broker-configuration.md"
+	const file = "../../../../docs/weida/broker-configuration.md"
 	got, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -78,9 +78,9 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-// The worker in docs/weida-queues.md fits on half a screen, and compiles.
+// The worker in docs/weida/queues.md fits on half a screen, and compiles.
 func TestDocumentWorker(t *testing.T) {
-	_, program, _ := strings.Cut(weidatest.Section(t, "../../../../docs/weida-queues.md", "A complete worker"), "```go\n")
+	_, program, _ := strings.Cut(weidatest.Section(t, "../../../../docs/weida/queues.md", "A complete worker"), "```go\n")
 	program, _, _ = strings.Cut(program, "```")
 	if lines := strings.Count(program, "\n"); lines > 28 {
 		t.Errorf("the program has %d lines, want at most 28", lines)
@@ -88,9 +88,9 @@ func TestDocumentWorker(t *testing.T) {
 	launchtest.BuildSource(t, program)
 }
 
-// TestDocumentProgram runs the program in docs/weida.md and compares its output with the document.
+// TestDocumentProgram runs the program in docs/weida/library.md and compares its output with the document.
 func TestDocumentProgram(t *testing.T) {
-	parts := strings.Split(weidatest.Section(t, "../../../../docs/weida.md", "A first program"), "\n```")
+	parts := strings.Split(weidatest.Section(t, "../../../../docs/weida/library.md", "A first program"), "\n```")
 	if len(parts) != 5 {
 		t.Fatal("the section needs two code blocks: a program, and what it prints")
 	}

@@ -80,7 +80,7 @@ func startNginx(t *testing.T, upstream string) string {
 		program, err = exec.LookPath("/usr/sbin/nginx")
 	}
 	launchtest.Missing(t, err)
-	manual, err := os.ReadFile("../../../../docs/weida-web.md")
+	manual, err := os.ReadFile("../../../../docs/weida/web.md")
 	weidatest.Succeed(t, err)
 	_, location, _ := strings.Cut(string(manual), "```nginx\n")
 	location, _, _ = strings.Cut(location, "```")

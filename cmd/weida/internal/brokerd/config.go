@@ -125,7 +125,7 @@ func Load(c *Config, src setting.Source) error {
 
 // Declare declares every setting.
 func (c *Config) Declare(s *setting.Set) {
-	s.Program, s.Prefix, s.Reload, s.RulesPage = "weida broker", "WEIDA_", "SIGHUP", "configuration.md"
+	s.Program, s.Prefix, s.Reload, s.RulesPage = "weida broker", "WEIDA_", "SIGHUP", "../reference/configuration.md"
 	c.Broker.declare(s.Section("broker", "The broker's data directory, addresses and limits."))
 
 	trust := s.Section("trust", "Client authentication for network connections. Set at least one of these keys.")
@@ -140,14 +140,16 @@ func (c *Config) Declare(s *setting.Set) {
 		Short("anybody", "").Example("true")
 
 	c.Web.declare(s.Section("web", "Serves the queues over HTTPS, for browsers and for networks that block UDP. See "+
-		"docs/weida-web.md."))
+		"docs/weida/web.md."))
 
 	setting.Tables(s, "queue", "One table for each queue.", &c.Queues)
-	setting.Tables(s, "connector", "One table for each connector to another messaging system: docs/connectors.md.",
+	setting.Tables(s, "connector",
+		"One table for each connector to another messaging system: docs/weida/connectors.md.",
 		&c.Connectors)
 
 	c.Cluster.declare(s.Section("cluster",
-		"Replicates queues across machines for high availability. See docs/cluster.md. Requires the weida-cluster "+
+		"Replicates queues across machines for high availability. See docs/weida/cluster.md. "+
+			"Requires the weida-cluster "+
 			"binary. Create queues with `weida queue create` instead of [[queue]]."))
 
 	more := func(flag, help string, list *[]string) {

@@ -30,7 +30,8 @@ func newConnectorCreate() *cobra.Command {
 		Use:   "create NAME",
 		Short: "Feed a queue from another messaging system, or drain it into one",
 		Long: "Creates a connector, and waits until it is connected. An address begins with mqtt://, amqp://, " +
-			"amqp1://, nats://, kafka://, zmq:// or nng://; see docs/connectors.md. Password and certificate files " +
+			"amqp1://, nats://, kafka://, zmq:// or nng://; see docs/weida/connectors.md. " +
+			"Password and certificate files " +
 			"are read once, and their contents are stored on the nodes' disks.",
 		Example: "  weida connector create sensors --queue /sensors --from mqtt://10.0.0.9/sensors/#\n" +
 			"  weida connector create archive --queue /orders --to kafka://10.0.0.8/orders",

@@ -25,7 +25,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-var updatePairs = flag.Bool("update-pairs", false, "rewrite the table in docs/pairs.md")
+var updatePairs = flag.Bool("update-pairs", false, "rewrite the table in docs/reference/pairs.md")
 
 // pairEvent is what each source sends. Its owner is a customer or a pod.
 type pairEvent struct {
@@ -266,7 +266,7 @@ func (r *pairRig) run() (row string) {
 // TestEveryPair sends from every source to every sink, and asks the server what a user would ask: for the lines of
 // one pod, or the orders of one customer, between two times. The manual's table says which pairs must work.
 func TestEveryPair(t *testing.T) {
-	const page = "../../../../docs/pairs.md"
+	const page = "../../../../docs/reference/pairs.md"
 	manual, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -282,7 +282,7 @@ func TestEveryPair(t *testing.T) {
 			row := r.run() + "\n"
 			table += row
 			if !*updatePairs && !bytes.Contains(manual, []byte(row)) {
-				t.Errorf("docs/pairs.md lacks this row; if it is right, pass -update-pairs:\n%s", row)
+				t.Errorf("docs/reference/pairs.md lacks this row; if it is right, pass -update-pairs:\n%s", row)
 			}
 		})
 	}

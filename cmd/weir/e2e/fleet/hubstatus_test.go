@@ -119,7 +119,7 @@ func TestAHubReportsMachinesThatShareAKey(t *testing.T) {
 	f.awaitGoodFleet(hub, 2)
 }
 
-// This follows docs/runbook.md, "A hub refuses an edge".
+// This follows docs/operations/runbook.md, "A hub refuses an edge".
 func TestRunbookAuthorizesARefusedEdge(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
@@ -133,7 +133,7 @@ func TestRunbookAuthorizesARefusedEdge(t *testing.T) {
 	f.awaitGoodFleet(hub, 1)
 }
 
-// This follows docs/runbook.md, "A hub does not take records".
+// This follows docs/operations/runbook.md, "A hub does not take records".
 func TestRunbookRepairsAHubWithoutAPath(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()

@@ -30,7 +30,7 @@ func valueOf(number, unit string) float64 {
 func defaults(t *testing.T) map[string][]float64 {
 	all := map[string][]float64{}
 	entry := regexp.MustCompile("(?m)^## (?:\\[+([a-z_.3]+)\\]|.)|`([a-z_]+) = \"?" + amount + "\"?`")
-	for _, page := range []string{"configuration.md", "broker-configuration.md"} {
+	for _, page := range []string{"reference/configuration.md", "weida/broker-configuration.md"} {
 		text, err := os.ReadFile("../../../../docs/" + page)
 		if err != nil {
 			t.Fatal(err)
@@ -88,7 +88,7 @@ func TestPagesStateTheDefaultsOfTheCode(t *testing.T) {
 			t.Errorf("the wrong statement %q passes", planted)
 		}
 	}
-	for _, file := range append(testedDocs(t), "../../../../docs/performance.md", "../../../../docs/weida.md") {
+	for _, file := range append(testedDocs(t), "../../../../docs/reference/performance.md", "../../../../docs/weida/library.md") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

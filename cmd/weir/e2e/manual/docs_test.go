@@ -41,12 +41,12 @@ func TestGeneratedDocsAreCurrent(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := os.ReadFile(filepath.Join("../../../../docs", name))
+		got, err := os.ReadFile(filepath.Join("../../../../docs/reference", name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !bytes.Equal(got, want) {
-			t.Errorf("docs/%s is out of date: run make docs", name)
+			t.Errorf("docs/reference/%s is out of date: run make docs", name)
 		}
 	}
 	commands, err := os.ReadFile(filepath.Join(out, "commands.md"))
@@ -102,8 +102,9 @@ func testedDocs(t *testing.T) []string {
 	out := []string{"../../../../README.md"}
 	for _, file := range slices.Concat(files, nested) {
 		switch strings.TrimPrefix(file, "../../../../docs/") {
-		case "configuration.md", "broker-configuration.md", "commands.md", "weida-commands.md": // generated
-		case "performance.md", "weida.md": // tested elsewhere
+		case "reference/configuration.md", "reference/commands.md": // generated
+		case "weida/broker-configuration.md", "weida/commands.md": // generated
+		case "reference/performance.md", "weida/library.md": // tested elsewhere
 		default:
 			out = append(out, file)
 		}
@@ -408,7 +409,7 @@ func runDocuments(t *testing.T, withServers bool) {
 func TestEmbeddingProgramsWork(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
-	blocks := slices.Concat(blocksOf(t, "../../../../docs/embedding.md"), blocksOf(t, "../../../../docs/zeromq.md"))
+	blocks := slices.Concat(blocksOf(t, "../../../../docs/guides/embedding.md"), blocksOf(t, "../../../../docs/weida/zeromq.md"))
 	if len(blocks) == 0 || len(blocks)%2 != 0 {
 		t.Fatalf("got %d blocks, want pairs of a program and its output", len(blocks))
 	}
@@ -430,7 +431,7 @@ func TestLinks(t *testing.T) {
 	n := 0
 	files := testedDocs(t)
 	for _, name := range []string{
-		"ARCHITECTURE.md", "CONTRIBUTING.md", "docs/performance.md", "docs/weida.md", "conformance/README.md",
+		"ARCHITECTURE.md", "CONTRIBUTING.md", "docs/reference/performance.md", "docs/weida/library.md", "conformance/README.md",
 		"weida/README.md", "wab/README.md", "clients/python-weida/README.md", "clients/typescript-weida/README.md",
 	} {
 		files = append(files, "../../../../"+name)

@@ -308,7 +308,7 @@ func (s *site) wantLastLine(code int, want string) {
 
 // Each procedure of the runbook leaves a backlog and dead letters deliverable.
 func TestRunbookProcedures(t *testing.T) {
-	text, err := os.ReadFile("../../../../docs/runbook.md")
+	text, err := os.ReadFile("../../../../docs/operations/runbook.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -255,13 +255,13 @@ func TestEachConditionHasAnAlertAndALineInTheManual(t *testing.T) {
 	if want := slices.Sorted(slices.Values(Names())); !slices.Equal(slices.Compact(alerted), want) {
 		t.Errorf("the alerts select %q, want %q", alerted, want)
 	}
-	manual, advice := read("docs/monitoring.md"), read("cmd/weir/e2e/operations/advice_test.go")
+	manual, advice := read("docs/operations/monitoring.md"), read("cmd/weir/e2e/operations/advice_test.go")
 	for _, name := range Names() {
 		if !strings.Contains(advice, `"`+name+`":`) {
 			t.Errorf("cmd/weir/e2e/operations/advice_test.go lacks %s", name)
 		}
 		if !strings.Contains(manual, "`"+name+"`") {
-			t.Errorf("docs/monitoring.md lacks %s", name)
+			t.Errorf("docs/operations/monitoring.md lacks %s", name)
 		}
 	}
 }

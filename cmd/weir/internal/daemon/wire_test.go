@@ -2,7 +2,7 @@ package daemon
 
 import "testing"
 
-// docs/guarantees.md promises the default interval, which package wab tests.
+// docs/reference/guarantees.md promises the default interval, which package wab tests.
 func TestTheDaemonKeepsTheDefaultSyncInterval(t *testing.T) {
 	if got := new(Daemon).wabOptions(testConfig(t)).SyncInterval; got != 0 {
 		t.Errorf("SyncInterval is %v, want 0 for the default", got)

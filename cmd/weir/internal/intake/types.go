@@ -47,7 +47,8 @@ var Types = []Type{
 	},
 	{
 		Name: Weida, Key: "listen", HasPaths: true,
-		Help: "Makes this weir a hub, which receives records from other weir instances (edges). See docs/hub.md.",
+		Help: "Makes this weir a hub, which receives records from other weir instances (edges). " +
+			"See docs/sources/hub.md.",
 		Driver: driver[weidasource.Options]{
 			isOn: (*weidasource.Options).On,
 			form: func(*weidasource.Options) opening.Form { return opening.Forwarded },

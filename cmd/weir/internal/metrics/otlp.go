@@ -38,7 +38,7 @@ type pusher struct {
 }
 
 // Push sends the metrics to an OpenTelemetry endpoint every minute, and once more when stop is
-// called. It honors the OTEL_ variables in docs/metrics.md.
+// called. It honors the OTEL_ variables in docs/reference/metrics.md.
 func Push(ctx context.Context, url string, src Source, log *slog.Logger) (stop func(context.Context) error, err error) {
 	p, err := newPusher(url, src.Host, registry(src), log)
 	if err != nil {

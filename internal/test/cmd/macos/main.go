@@ -1,7 +1,8 @@
 //go:build linux || darwin
 
 // Macos runs tests on Linux with the code that a Mac would run. Its arguments are a go test command, to which it adds
-// the packages that differ between the systems. Run it from the top directory; see docs/testing.md, "macOS".
+// the packages that differ between the systems. Run it from the top directory; see
+// docs/development/testing.md, "macOS".
 //
 // The source files stay as they are. An overlay makes these changes:
 //

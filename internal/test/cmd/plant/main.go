@@ -1,7 +1,7 @@
 // Plant measures how many bugs make test notices. It draws bugs in the code that syncs, acks,
 // confirms, deletes or moves a position, and in the code that counts records or decides their fate. It runs
 // the tests with one bug at a time. The source files stay as they are. Run it from the top directory;
-// see docs/testing.md, "Planted bugs".
+// see docs/development/testing.md, "Planted bugs".
 package main
 
 import (

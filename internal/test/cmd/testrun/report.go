@@ -15,7 +15,7 @@ import (
 )
 
 const otherTargets = `
-%d more tests, and these suites, are left to other targets (docs/testing.md):
+%d more tests, and these suites, are left to other targets (docs/development/testing.md):
   make test-extended  the other tests of the binaries, and more repetitions
   make test-macos     on Linux, the code that a Mac runs
   make test-full      slow tests, those that need another program or build, and loops at full size

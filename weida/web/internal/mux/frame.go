@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/weida/wire"
 )
 
-// frameType is the first byte of a frame (docs/weida-protocol.md, "Web frames").
+// frameType is the first byte of a frame (docs/weida/protocol.md, "Web frames").
 type frameType byte
 
 const (

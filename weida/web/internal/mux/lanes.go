@@ -9,7 +9,7 @@ import (
 
 // Lanes is implemented by a connection that has further one-way byte streams, as WebTransport does. Each
 // long half of a stream then gets its own, so that a lost packet delays only that half
-// (docs/weida-protocol.md, "WebTransport"). The connection's Close ends all lanes.
+// (docs/weida/protocol.md, "WebTransport"). The connection's Close ends all lanes.
 type Lanes interface {
 	// OpenLane returns nil if the peer allows no further lane at present.
 	OpenLane() io.WriteCloser

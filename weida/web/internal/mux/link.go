@@ -1,5 +1,5 @@
 // Package mux carries the streams of a link over one ordered byte stream, such as a WebSocket
-// (docs/weida-protocol.md, "Web frames").
+// (docs/weida/protocol.md, "Web frames").
 //
 // weida needs what QUIC has and yamux and smux lack: codes on resets, stops and closes, a limit on
 // the peer's streams, one window for the whole link, and receipts.

@@ -14,7 +14,7 @@ import java.util.function.BooleanSupplier;
 
 /**
  * Queues log lines for weir. A background thread resends them until they are acked, and weir
- * stores each once. See docs/clients.md, "Log handlers".
+ * stores each once. See docs/guides/clients.md, "Log handlers".
  */
 final class LogQueue {
 	private static final int BATCH_RECORDS = 512;

@@ -28,7 +28,7 @@ import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.TrustManagerFactory;
 
-/** TLS over a non-blocking socket (docs/wire.md, "Over the network"). Not thread-safe. */
+/** TLS over a non-blocking socket (docs/reference/wire.md, "Over the network"). Not thread-safe. */
 final class Tls {
 	/** weir+tls:// as normalized by Path. */
 	static final String SCHEME = "weir+tls:/";
