@@ -28,7 +28,7 @@ build: go-version ## build the binaries into bin/
 	$(BUILD) ./cmd/weir ./cmd/weida ./cmd/weir-bench
 
 test: go-version ## test every Go package and the binaries, with nothing but Go (PACKAGES=./wab selects)
-	@$(call short-tests,QUICK_TESTS=1)
+	@$(call short-tests,QUICK_TESTS=1,-exec 'env -u GOGC')
 
 lint: lint-go ## lint the Go code, and the new files in other languages
 	.ci/lint/run

@@ -1,8 +1,7 @@
 //go:build linux || darwin
 
 // Testrun is the program behind make test. Its arguments are a go test -json command. It runs that,
-// prints the output of the tests that fail, and ends with a summary. The go command calls it back for each
-// compiler run; see runTool.
+// prints the output of the tests that fail, and ends with a summary.
 package main
 
 import (
@@ -20,11 +19,7 @@ import (
 )
 
 func main() {
-	do, args := run, os.Args[1:]
-	if len(args) > 1 && args[0] == toolArgument {
-		do, args = runTool, args[1:]
-	}
-	if err := do(args); err != nil {
+	if err := run(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "testrun:", err)
 		os.Exit(1)
 	}
@@ -37,12 +32,7 @@ func run(command []string) error {
 	if err := keepDirectoriesPrivate(); err != nil {
 		return err
 	}
-	self, err := os.Executable()
-	if err != nil {
-		return err
-	}
 	flags := []string{
-		fmt.Sprintf(`-toolexec="%s" %s`, self, toolArgument),
 		fmt.Sprintf("-p=%d", runtime.GOMAXPROCS(0)+2), // many tests wait for a disk or a timer
 	}
 	cmd := exec.Command(command[0], slices.Insert(command[1:], 1, flags...)...)
