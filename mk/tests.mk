@@ -109,7 +109,7 @@ test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-
 	CI=true $(TEST) -parallel 4 -tags cluster,servers -p 1 $(addprefix ./cmd/weida/e2e/,cluster connectors) \
 		-run '^Test(Cluster|ConnectorsWithServers)$$/trials'
 	CI=true $(TEST) -parallel 3 ./cmd/weida/e2e/broker -run '^TestConsumerBehaviour$$'
-	CI=true $(TEST) -parallel 4 $(SENDERS) -run '^Test(Pods|Manifests|Containers)'
+	CI=true $(TEST) -parallel 4 -tags servers ./cmd/weir/e2e/containers
 	CI=true $(TEST) -parallel 4 -tags servers ./weida/zmq -run '^TestLibzmq'
 	$(TEST) ./internal/test/compattest ./drain
 	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short

@@ -14,6 +14,8 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
+const deploy = "../../../deploy/"
+
 // toFile returns a weir that is not started, and a function that returns what it has delivered.
 func toFile(t *testing.T, env ...string) (*launchtest.Weir, func() string) {
 	out := filepath.Join(t.TempDir(), "out")

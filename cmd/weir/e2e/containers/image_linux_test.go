@@ -1,4 +1,6 @@
-package sendertest
+//go:build servers
+
+package containers
 
 import (
 	"encoding/json"

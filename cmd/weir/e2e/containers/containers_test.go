@@ -1,4 +1,6 @@
-package sendertest
+//go:build servers
+
+package containers
 
 import (
 	"bytes"
@@ -22,7 +24,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-const deploy = "../../../deploy/"
+const deploy = "../../../../deploy/"
 
 func TestManifestsMatchTheSchema(t *testing.T) {
 	testtier.Full(t)
@@ -109,7 +111,7 @@ func TestContainersDeliverBeforeExit(t *testing.T) {
 	} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
-			to, volume := otlpCollector(t), t.TempDir()
+			to, volume := receivertest.Collector(t), t.TempDir()
 			if err := os.Chmod(volume, 0o777); err != nil { // like an emptyDir
 				t.Fatal(err)
 			}
@@ -137,7 +139,7 @@ func TestContainersDeliverBeforeExit(t *testing.T) {
 			if needed := setTime(t, w, "deliver_before_exit") + setTime(t, w, "shutdown_timeout"); needed >= grace {
 				t.Errorf("weir may need %v to stop, and gets %v", needed, grace)
 			}
-			if code, got := w.Stop(), to.events(); code != 0 || !slices.Equal(got, []int{7}) {
+			if code, got := w.Stop(), to.Stored(); code != 0 || !slices.Equal(got, []int{7}) {
 				t.Errorf("exit status %d, delivered %v\n%s", code, got, w.Log)
 			}
 		})
