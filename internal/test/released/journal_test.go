@@ -41,8 +41,11 @@ const withOrigins = "97b3ac6d-broker"
 // withCheckpoint2 is like withOrigins, with a checkpoint of version 2.
 const withCheckpoint2 = "0a15f698-broker"
 
-// ofVersion130 is like withCheckpoint2, as the release wrote it.
-const ofVersion130 = "77adef63-broker"
+// These are like withCheckpoint2, as the releases wrote it.
+const (
+	ofVersion130 = "77adef63-broker"
+	ofVersion140 = "1f0a5c58-broker"
+)
 
 func TestGoldenArrivalTimesAreRead(t *testing.T) {
 	dir := t.TempDir()
@@ -60,7 +63,7 @@ func TestGoldenArrivalTimesAreRead(t *testing.T) {
 
 // A store that cannot use the checkpoint rebuilds its index, and appends a new one.
 func TestGoldenCheckpointIsUsed(t *testing.T) {
-	for _, name := range []string{withCheckpoint, withOrigins, withCheckpoint2, ofVersion130} {
+	for _, name := range []string{withCheckpoint, withOrigins, withCheckpoint2, ofVersion130, ofVersion140} {
 		t.Run(name, func(t *testing.T) { wantCheckpointUsed(t, name) })
 	}
 }
@@ -90,7 +93,7 @@ func wantCheckpointUsed(t *testing.T, name string) {
 func TestGoldenJournalsOpenWhole(t *testing.T) {
 	for _, name := range []string{
 		"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes, withOrigins, withCheckpoint2,
-		ofVersion130,
+		ofVersion130, ofVersion140,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

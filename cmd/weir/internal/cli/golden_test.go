@@ -59,6 +59,8 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"ab25f500-resumed", "ab25f500-parked", "ab25f500-skipped", "e19fbd98-pushed", "e19fbd98-balanced",
 		"97b3ac6d-pushed", "97b3ac6d-balanced", "97b3ac6d-forwarded", "81a73336-forwarded",
 		"77adef63-plain", "77adef63-encrypted", "77adef63-pushed", "77adef63-balanced", "77adef63-forwarded",
+		"1f0a5c58-plain", "1f0a5c58-encrypted", "1f0a5c58-named", "1f0a5c58-pushed", "1f0a5c58-balanced",
+		"1f0a5c58-forwarded",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
@@ -104,7 +106,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 }
 
 func TestGoldenRetainedSegmentsAreReplayed(t *testing.T) {
-	for _, name := range []string{"80bcba85-retained", "77adef63-retained"} {
+	for _, name := range []string{"80bcba85-retained", "77adef63-retained", "1f0a5c58-retained"} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
 			want := enterGolden(t, name, end.Listener.Addr().(*net.TCPAddr).Port)

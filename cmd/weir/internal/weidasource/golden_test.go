@@ -22,6 +22,8 @@ func TestGoldenHubsRecognizeResends(t *testing.T) {
 
 		"only progress, of 1.3.0": "77adef63-forwarded",
 		"only the file, of 1.3.0": "77adef63-forwarded",
+		"only progress, of 1.4.0": "1f0a5c58-forwarded",
+		"only the file, of 1.4.0": "1f0a5c58-forwarded",
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

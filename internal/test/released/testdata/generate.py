@@ -317,6 +317,7 @@ def pushed(w):
     for name, text in w.want["inputs"].items():  # the second claim saves the progress of the first push
         w.run("weir push --name", name, stdin=text.encode())
     w.want["names"] = json.loads(w.run("weir name list --json"))
+    w.run("weir acknowledge")  # it stores the tally, so that the balance does not begin anew at each opening
     stop(p, signal.SIGKILL)
     w.finish([b"saved 1", b"saved 2", b"cut 1", b"cut 2"])
 
