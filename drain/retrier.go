@@ -82,7 +82,7 @@ func (r *retrier) locked(f func()) {
 // step starts every call and job that is ready. It returns when to call it again, or the zero time.
 func (r *retrier) step(now time.Time) time.Time {
 	next := earliest(r.checkLines(now), r.startJob(now))
-	state, trouble := r.disk.state(), NoTrouble
+	state, trouble := r.diskState(now), NoTrouble
 	var attempt time.Time
 	deferred := 0
 	for _, l := range r.parking.lanes {

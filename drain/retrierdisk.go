@@ -34,12 +34,20 @@ func (c *letterChanges) empty() bool { return len(c.delivered)+len(c.refused)+le
 // keepsUp reports whether the results of more calls could be stored.
 func (d *retrierDisk) keepsUp() bool { return d.failures == 0 }
 
-func (d *retrierDisk) state() State {
+// diskState returns the state that follows from the work on the store alone.
+func (r *retrier) diskState(now time.Time) State {
+	d := &r.disk
+	scanIsDue := !d.scanAt.IsZero() && !d.scanAt.After(now)
 	switch {
 	case d.failures > 0:
 		return Retrying
 	case !d.changes.empty():
 		return Delivering
+	case d.busy || scanIsDue:
+		// The schedule may not know all of these letters yet.
+		if store := r.drain.dead.Stats(); store.Requeued+store.Parked > 0 {
+			return Delivering
+		}
 	}
 	return Idle
 }

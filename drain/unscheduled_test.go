@@ -112,3 +112,34 @@ func TestALargeRequeueThatFailsAgain(t *testing.T) {
 		})
 	}
 }
+
+// weir drain wait takes an idle retry queue to mean that every letter has had its attempt.
+func TestTheRetryQueueIsNotIdleWhileItLooksForRequeuedLetters(t *testing.T) {
+	bubble(t, func(t *testing.T, b *fixture) {
+		slowScan := func(*record.Record) sinks.Stream {
+			<-time.After(time.Second)
+			return sinks.Stream{}
+		}
+		b.run(&fleetSink{able: sinks.Abilities{Stream: slowScan}, got: map[string][]string{}}, Options{})
+		for requeue := range 2 { // the second scan waits for the pause after the first
+			l := deadletter.Letter{Attempts: 1, Died: time.Now()}
+			l.Payload = []byte{'a' + byte(requeue)}
+			l.ID = record.ComputeID(l.Segment, l.Index, l.Payload)
+			if err := b.dead.Add(t.Context(), l); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := b.dead.Requeue(t.Context(), l.ID); err != nil {
+				t.Fatal(err)
+			}
+			for advance(0); b.dead.Stats().Letters > 0; advance(100 * time.Millisecond) {
+				if state := b.drain.Stats().Requeued.State; state != Delivering && !t.Failed() {
+					t.Errorf("requeue %d: the state is %v while letters are untried", requeue, state)
+				}
+			}
+		}
+		if state := b.drain.Stats().Requeued.State; state != Idle {
+			t.Errorf("the state is %v without letters", state)
+		}
+		b.close()
+	})
+}
