@@ -110,6 +110,9 @@ type Store struct {
 	fs        vfs.FS
 	opts      Options
 	fileBytes int64
+	// firstFile is the lowest number of a new file. It comes from the clock, so that copying one store over another
+	// replaces no file, and leaves the letters of both.
+	firstFile uint64
 	lock      io.Closer // directory lock; nil if read-only
 
 	writeLock chan struct{} // capacity 1; send to lock, receive to unlock
@@ -171,6 +174,7 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	}
 	s := &Store{
 		fs: fsys, opts: opts, maxBytes: opts.MaxBytes, fileBytes: defaultFileBytes, writeLock: make(chan struct{}, 1),
+		firstFile: uint64(max(0, time.Now().UnixMicro())),
 	}
 	if !opts.ReadOnly {
 		var err error

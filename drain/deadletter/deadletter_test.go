@@ -23,6 +23,7 @@ func openStore(t *testing.T, fsys vfs.FS, opts Options) *Store {
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
+	s.firstFile = 1 // the tests name the files
 	t.Cleanup(func() { _ = s.Close() })
 	return s
 }

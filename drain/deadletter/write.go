@@ -311,7 +311,7 @@ func (s *Store) createLocked() error {
 	if err != nil {
 		return err
 	}
-	s.highest++
+	s.highest = max(s.highest+1, s.firstFile)
 	f := &file{number: s.highest, name: fileName(s.highest), size: segment.HeaderBytes}
 	handle, err := s.fs.Create(f.name)
 	if err != nil {
