@@ -18,6 +18,13 @@ type Losses struct {
 	Acknowledged  time.Time // when an operator last did
 }
 
+// Records returns how many records are known to be lost or unaccounted for.
+func (l *Losses) Records() uint64 {
+	givenUp := l.Counts[tally.Expired] + l.Counts[tally.OverLimit] + l.Counts[tally.Discarded]
+	destroyed := l.Counts[tally.Damaged] + l.Counts[tally.Vanished]
+	return givenUp + destroyed + l.Counts[tally.OfFormerSinks] + uint64(l.Unknown)
+}
+
 // Balance returns the balance at this moment. unreadable has the quarantine's reports of records that may yet
 // come back. It does no I/O.
 func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {

@@ -412,6 +412,8 @@ type Quarantine struct {
 	Kept    int64  `json:"kept_bytes"`
 	// Unreadable counts the segments with records that weir delivers once it can read them.
 	Unreadable int `json:"unreadable_segments"`
+	// Rereading means that the first attempt at those segments since startup has not ended.
+	Rereading bool `json:"rereading,omitempty"`
 	// Torn counts the reports of bytes that are not known to have been synced.
 	Torn int `json:"torn_writes"`
 }

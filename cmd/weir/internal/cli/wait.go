@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/completion"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/internal/units"
 )
@@ -22,9 +23,9 @@ func newDrainWait(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "wait", Short: "Wait until all records and tailed lines are delivered",
 		Long: "Flushes partial batches, and waits until the backlog is empty. The backlog includes the unread lines of " +
-			"tailed files, the records of a throttled tenant or signal, and those that wait for their order key. On a " +
-			"terminal, the command shows its progress. It reports, but does not wait for, dead letters, parked " +
-			"records that keep failing, and unfinished lines. " +
+			"tailed files, requeued records, the records of a throttled tenant or signal, and those that wait for " +
+			"their order key. On a terminal, the command shows its progress. It reports, but does not wait for, " +
+			"dead letters, parked records that keep failing, and unfinished lines. " +
 			"Exits with status 1 if --timeout expires or the daemon stops responding. Losses and " +
 			"dead letters change the exit status only with --strict.",
 		Example: "  weir drain wait\n  weir drain wait --strict --timeout 1h",
@@ -51,9 +52,11 @@ type waitGoal struct {
 	strict  bool
 }
 
-func (g waitGoal) isReached(st *admin.Status) bool {
-	mayStillArrive := queued(st).Parked > 0 || st.Files().UnfinishedLines > 0
-	return isIdle(st) && (!g.strict || !mayStillArrive)
+func (g waitGoal) verdict(rest completion.Rest) completion.Verdict {
+	if g.strict {
+		return rest.Strict()
+	}
+	return rest.Lenient()
 }
 
 // awaitDelivery polls the daemon until it has nothing more to deliver, and returns the line to print.
@@ -72,12 +75,14 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 			// A daemon of an earlier release lacks the route. The wait then lasts as long as the linger.
 			_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
 		}
-		idle := goal.isReached(&st)
+		rest := completion.Of(&st)
+		verdict := goal.verdict(rest)
+		idle := verdict == completion.Complete
 		expired := timeout > 0 && time.Since(begun) > timeout
 		switch {
-		case idle && goal.strict && isIncomplete(&st), expired && !idle && isIdle(&st):
+		case verdict == completion.Failed, expired && !idle && rest.Lenient() == completion.Complete:
 			return "", errors.New(describeResult(&st))
-		case idle && (wasIdle || queued(&st).Parked == 0): // a parked record is retried just after the last delivery
+		case idle && (wasIdle || rest.Parked == 0): // a parked record is retried just after the last delivery
 			return describeResult(&st), nil
 		case expired && len(st.MissingKeys) > 0:
 			return "", fmt.Errorf("a key is still missing after %v: see weir key list", timeout)
@@ -118,24 +123,6 @@ func queued(st *admin.Status) admin.DeadLetters {
 	return sum
 }
 
-// isIdle reports whether there is nothing left to wait for.
-func isIdle(st *admin.Status) bool {
-	hasBacklog := st.BacklogRecords > 0 || st.Files().Waiting() || len(st.MissingKeys) > 0
-	holdsParked := queued(st).Parked > 0 && slices.ContainsFunc(st.Conditions, isHeld)
-	return !hasBacklog && !holdsParked && !slices.ContainsFunc(st.Sinks, deliversLetters)
-}
-
-// isIncomplete reports whether an idle daemon has failed to deliver something. A pattern that matches no file is no
-// such failure.
-func isIncomplete(st *admin.Status) bool {
-	isLoss := func(c admin.Condition) bool {
-		return isLossOfRecords(c) || c.Name == "records_unknown" || c.Name == "followed_lines_lost"
-	}
-	isUnreadable := st.Quarantine.Unreadable > 0 || st.Files().UnreadablePaths > 0
-	isRefused := queued(st).Records > 0 || st.ItemsDiscarded() > 0
-	return isUnreadable || isRefused || slices.ContainsFunc(st.Conditions, isLoss)
-}
-
 // describeResult says what an idle daemon has not delivered.
 func describeResult(st *admin.Status) string {
 	var except []string
@@ -153,7 +140,7 @@ func describeResult(st *admin.Status) string {
 		return "the backlog is delivered, but unreadable records remain: see weir status"
 	case has("records_unknown"):
 		return "the backlog is empty, but some records are unaccounted for: see weir status"
-	case slices.ContainsFunc(st.Conditions, isLossOfRecords):
+	case slices.ContainsFunc(st.Conditions, isLossOfRecords), has("removed_sink_losses"):
 		return "the backlog is empty, but records were given up: see weir status"
 	case has("followed_lines_lost"):
 		return "the backlog is empty, but tailed files may have lost lines: see weir status"
@@ -175,16 +162,6 @@ func describeUndelivered(st *admin.Status) string {
 	}
 	return text
 }
-
-// deliversLetters reports whether a sink is at work on its dead-letter store. The records of a refused tenant or
-// signal, and those after a failing record of their key, wait there, but are as much a backlog as those in the log.
-func deliversLetters(s admin.SinkState) bool {
-	keysWait := s.OrderKeys != nil && s.OrderKeys.Waiting > 0
-	return s.Requeued.State == "delivering" || s.Requeued.Deferred > 0 || keysWait
-}
-
-// isHeld reports whether c keeps even parked and requeued records from being tried.
-func isHeld(c admin.Condition) bool { return c.Name == "delivery_held" && c.Level == admin.Bad }
 
 // undelivered returns how many records the slowest sink still has to deliver.
 func undelivered(st *admin.Status) (n int64) {

@@ -2,11 +2,29 @@ package condition
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/units"
 )
+
+// OfLosses returns the conditions that the sinks' accounts alone give rise to. The keys are the names of the sinks.
+func OfLosses(losses map[string]account.Losses) []admin.Condition {
+	j := &judge{st: &admin.Status{}}
+	for _, name := range slices.Sorted(maps.Keys(losses)) {
+		j.st.Sinks = append(j.st.Sinks, admin.SinkState{Name: name})
+		j.Sinks = append(j.Sinks, Sink{Losses: losses[name]})
+	}
+	for _, s := range j.sinks() {
+		s.losses()
+	}
+	j.followedFiles()
+	j.removedSinks()
+	return j.found
+}
 
 // unacknowledged sums a kind of loss over all sinks.
 func (j *judge) unacknowledged(kind tally.Kind) (n uint64) {

@@ -19,7 +19,13 @@ func (j *judge) storage() {
 			Fact:   "Records are waiting for the missing key " + strings.Join(st.MissingKeys, " and ") + ".",
 			Remedy: "Put it back among the keys and run: weir reload. To see what needs it, run: weir key list",
 		})
-	} else if n := st.Quarantine.Unreadable; n > 0 {
+	} else if n := st.Quarantine.Unreadable; st.Quarantine.Rereading {
+		j.add(admin.Condition{
+			Name: "unreadable", Level: admin.Warn,
+			Fact:   "Records in " + units.Count(n, "segment") + " are waiting in the quarantine.",
+			Remedy: "weir is reading them, and delivers them through the dead-letter queue",
+		})
+	} else if n > 0 {
 		j.add(admin.Condition{
 			Name: "unreadable", Level: admin.Warn,
 			Fact:   "Records in " + units.Count(n, "segment") + " could not be read.",

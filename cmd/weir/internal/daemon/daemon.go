@@ -486,7 +486,9 @@ func (d *Daemon) stop(limit context.Context) (left remains, err error) {
 			v.log.Warn("a delivery did not finish in time; it will be retried at the next start")
 		}
 	}
+	quarantined := d.quarantined.unreadable(limit, d.data) // first, because its records move to the dead letters
 	left = d.remaining()
+	left.UnreadableSegments = quarantined
 	err = errors.Join(err, d.admin.Shutdown(limit))
 	if d.stopMetrics != nil {
 		if err := d.stopMetrics(limit); err != nil {

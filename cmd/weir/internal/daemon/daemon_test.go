@@ -230,7 +230,7 @@ func TestDeliverBeforeExitDoesNotWaitForTheLinger(t *testing.T) {
 	}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
-	if err := d.Run(stopped); err != nil || d.remaining().records != 0 {
-		t.Errorf("%d records remain; error: %v", d.remaining().records, err)
+	if err := d.Run(stopped); err != nil || d.remaining().records() != 0 {
+		t.Errorf("%d records remain; error: %v", d.remaining().records(), err)
 	}
 }

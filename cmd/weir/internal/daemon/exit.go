@@ -6,7 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/completion"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 )
 
 // ErrUndelivered is the error of Run if fail_if_undelivered is set and something is left. The last line of the log
@@ -24,7 +30,7 @@ const (
 // deliverRest waits until the tailed files are read and the sinks that are not paused have everything, or until the
 // deadline. No other records arrive any more.
 func (d *Daemon) deliverRest(deadline, exit time.Time) {
-	d.log.Info("delivering before exit", "records", d.remaining().records, "for_at_most",
+	d.log.Info("delivering before exit", "records", d.remaining().records(), "for_at_most",
 		time.Until(deadline).Round(time.Second))
 	d.notifyState(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", time.Until(exit).Microseconds()))
 	for _, v := range d.deliveries {
@@ -50,9 +56,16 @@ func (d *Daemon) awaitFiles(deadline time.Time) {
 	}
 }
 
-// hasWork asks the files first, because their lines go to the backlog.
+// hasWork asks the deliveries last, because all other records go to them.
 func (d *Daemon) hasWork() bool {
-	return d.sources.ReadsFiles() || slices.ContainsFunc(d.deliveries, (*delivery).hasWork)
+	if d.sources.ReadsFiles() || !d.quarantined.reread.Load() {
+		return true
+	}
+	handsOver := func(store admin.LetterStore) bool {
+		st := store.Stats()
+		return st.Parked+st.Requeued > 0 && len(d.holds) == 0
+	}
+	return slices.ContainsFunc(d.removed, handsOver) || slices.ContainsFunc(d.deliveries, (*delivery).hasWork)
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
@@ -67,47 +80,58 @@ func (v *delivery) hasWork() bool {
 
 // remains counts what is not delivered.
 type remains struct {
-	records     int64 // in the log, parked or requeued
-	final       int64 // dead letters
-	missingKeys int   // the records that need them are not counted
-
-	unreadBytes     int64 // in tailed files
-	unreadablePaths int   // their text is not counted
+	completion.Rest
+	lost uint64 // the records of Losses, as far as they are known
 }
 
-func (r remains) any() bool { return r != remains{} }
+func (r remains) any() bool { return r.Strict() != completion.Complete }
 
-// remaining does no I/O, so it works on a disk that hangs.
+func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
+
+// remaining leaves out the quarantine. It does no I/O, so it works on a disk that hangs.
 func (d *Daemon) remaining() (r remains) {
-	r.unreadBytes, r.unreadablePaths = d.sources.UnreadFiles()
+	r.UnreadBytes, r.UnreadablePaths = d.sources.UnreadFiles()
 	for _, s := range d.wab.Shards() {
-		r.records += s.Stats().BacklogRecords
+		r.Backlog += s.Stats().BacklogRecords
 	}
 	for _, store := range d.letters() {
-		st := store.Stats()
-		r.records, r.final = r.records+st.Parked+st.Requeued, r.final+st.Letters-st.Parked-st.Requeued
+		r.AddQueue(lettersStatus(store.Stats()), store.Removed)
 	}
-	r.missingKeys = len(d.codec.Missing())
+	r.MissingKeys = len(d.codec.Missing())
+	bySink := map[string]account.Losses{}
+	for _, v := range d.deliveries {
+		_, losses := v.account.Balance(nil)
+		bySink[v.name] = losses
+		r.lost += losses.Records()
+		state := v.status(0, false)
+		r.ItemsDiscarded += state.ItemsDiscarded()
+	}
+	r.Losses = completion.Losses(condition.OfLosses(bySink))
 	return r
 }
 
 // logStopped writes the daemon's last line.
 func (d *Daemon) logStopped(r remains) {
-	attrs := []any{"records_remaining", r.records, "dead_letters", r.final}
-	if r.unreadBytes > 0 {
-		attrs = append(attrs, "unread_bytes", r.unreadBytes)
+	attrs := []any{"records_remaining", r.records(), "dead_letters", r.Dead}
+	addIfAny := func(key string, n int64) {
+		if n > 0 {
+			attrs = append(attrs, key, n)
+		}
 	}
-	if r.unreadablePaths > 0 {
-		attrs = append(attrs, "unreadable_paths", r.unreadablePaths)
-	}
-	if r.missingKeys > 0 {
-		attrs = append(attrs, "missing_keys", r.missingKeys)
+	addIfAny("unread_bytes", r.UnreadBytes)
+	addIfAny("unreadable_paths", int64(r.UnreadablePaths))
+	addIfAny("missing_keys", int64(r.MissingKeys))
+	addIfAny("unreadable_segments", int64(r.UnreadableSegments))
+	addIfAny("items_discarded", int64(r.ItemsDiscarded))
+	addIfAny("records_lost", int64(r.lost))
+	if len(r.Losses) > 0 {
+		attrs = append(attrs, "losses", strings.Join(r.Losses, ","))
 	}
 	level := slog.LevelInfo
 	switch cfg := d.config(); {
 	case r.any() && cfg.FailIfUndelivered:
 		level = slog.LevelError
-	case r.any() && cfg.DeliverBeforeExit > 0:
+	case r.any() && cfg.DeliverBeforeExit > 0, len(r.Losses) > 0:
 		level = slog.LevelWarn
 	}
 	d.unlimited.Log(context.Background(), level, "stopped", attrs...)

@@ -30,6 +30,7 @@ func (d *Daemon) tend(ctx context.Context) {
 		if now := fingerprint(files); asked || now != seen {
 			seen = now
 			d.reclaim(ctx)
+			d.quarantined.reread.Store(true)
 		}
 		select {
 		case <-d.reloaded:

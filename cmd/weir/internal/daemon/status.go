@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"context"
 	"errors"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
@@ -52,8 +54,10 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	for _, s := range d.wab.Shards() {
 		logs = append(logs, s.Stats())
 	}
+	reread := d.quarantined.reread.Load()
 	quarantined := d.quarantined.get(d.data)
 	st.Quarantine = quarantined.Quarantine
+	st.Quarantine.Rereading = !reread && quarantined.Unreadable > 0
 	st.MissingKeys = d.missingKeys()
 	for _, store := range d.removed {
 		if letters := lettersStatus(store.Stats()); letters.Records > 0 {
@@ -205,6 +209,20 @@ type quarantineCache struct {
 	mu    sync.Mutex
 	files uint64 // their fingerprint
 	held  quarantineState
+
+	reread atomic.Bool // the first attempt to deliver its records has ended
+}
+
+// unreadable counts the segments with undelivered records. It returns 0 if the disk hangs until ctx is done.
+func (k *quarantineCache) unreadable(ctx context.Context, data *vfs.Dir) int {
+	count := make(chan int, 1)
+	go func() { count <- k.get(data).Unreadable }()
+	select {
+	case n := <-count:
+		return n
+	case <-ctx.Done():
+		return 0
+	}
 }
 
 func (k *quarantineCache) get(data *vfs.Dir) quarantineState {

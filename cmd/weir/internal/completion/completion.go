@@ -1,0 +1,121 @@
+// Package completion is the one rule for whether delivery is complete. weir drain wait applies it to a status. The
+// daemon applies its strict form at shutdown, for the last log line and fail_if_undelivered.
+//
+//	what is left                                 lenient   strict
+//	a backlog, or records that were not tried    Pending   Pending
+//	records that need a missing key              Pending   Pending
+//	parked records, unfinished lines             Complete  Pending
+//	dead letters, unreadable files or segments   Complete  Failed
+//	a loss that no operator has acknowledged     Complete  Failed
+package completion
+
+import (
+	"slices"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+// Verdict is the result of the rule.
+type Verdict uint8
+
+// The verdicts.
+const (
+	Complete Verdict = iota
+	Pending          // waiting may deliver more
+	Failed           // something will not arrive without an operator
+)
+
+// Rest is what has not been delivered. The zero value means nothing.
+type Rest struct {
+	Backlog     int64 // records in the log
+	Requeued    int64 // records in a dead-letter queue that await their first attempt
+	UnreadBytes int64 // of tailed files
+	MissingKeys int
+	// Busy means that weir is at work on records which no other field counts as a backlog.
+	Busy bool
+
+	Parked          int64
+	UnfinishedLines int
+
+	Dead               int64
+	UnreadablePaths    int
+	UnreadableSegments int
+	ItemsDiscarded     uint64   // by the endpoints, since startup
+	Losses             []string // see Losses
+}
+
+// Lenient is the verdict of weir drain wait without --strict. It is never Failed.
+func (r Rest) Lenient() Verdict {
+	waiting := r.Backlog > 0 || r.Requeued > 0 || r.UnreadBytes > 0
+	if waiting || r.MissingKeys > 0 || r.Busy {
+		return Pending
+	}
+	return Complete
+}
+
+// Strict is Complete only if everything has arrived.
+func (r Rest) Strict() Verdict {
+	mayStillArrive := r.Parked > 0 || r.UnfinishedLines > 0
+	refused := r.Dead > 0 || r.ItemsDiscarded > 0
+	unreadable := r.UnreadablePaths > 0 || r.UnreadableSegments > 0
+	switch {
+	case r.Lenient() == Pending || mayStillArrive:
+		return Pending
+	case refused || unreadable || len(r.Losses) > 0:
+		return Failed
+	}
+	return Complete
+}
+
+// AddQueue counts a dead-letter queue. The parked records of a removed sink are on their way to other sinks, which
+// have yet to try them.
+func (r *Rest) AddQueue(q admin.DeadLetters, removed bool) {
+	r.Dead += q.Records - q.Parked - q.Requeued
+	r.Requeued += q.Requeued
+	if removed {
+		r.Requeued += q.Parked
+	} else {
+		r.Parked += q.Parked
+	}
+}
+
+// Losses returns the names of the conditions that report lost records or lines, each once.
+func Losses(conditions []admin.Condition) (names []string) {
+	for _, c := range conditions {
+		hitNoRecord := c.Name == "damage" && c.Sink == ""
+		hasOwnCount := c.Name == "items_discarded"
+		if c.Loss && !hitNoRecord && !hasOwnCount && !slices.Contains(names, c.Name) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// Of returns what a status shows to be left.
+func Of(st *admin.Status) Rest {
+	files := st.Files()
+	r := Rest{
+		Backlog: st.BacklogRecords, MissingKeys: len(st.MissingKeys),
+		UnreadBytes: files.WaitingBytes, UnfinishedLines: files.UnfinishedLines, UnreadablePaths: files.UnreadablePaths,
+		UnreadableSegments: st.Quarantine.Unreadable, ItemsDiscarded: st.ItemsDiscarded(),
+		Losses: Losses(st.Conditions),
+	}
+	r.AddQueue(st.DeadLetters, false)
+	for _, removed := range st.RemovedSinks {
+		r.AddQueue(removed.DeadLetters, true)
+	}
+	searching := files.Starting || st.Quarantine.Rereading
+	holdsParked := r.Parked > 0 && slices.ContainsFunc(st.Conditions, isHeld)
+	r.Busy = searching || holdsParked || slices.ContainsFunc(st.Sinks, deliversLetters)
+	return r
+}
+
+// deliversLetters reports whether a sink is at work on its dead-letter store. The records of a refused tenant or
+// signal, and those after a failing record of their key, wait there, but are as much a backlog as those in the log.
+func deliversLetters(s admin.SinkState) bool {
+	keysWait := s.OrderKeys != nil && s.OrderKeys.Waiting > 0
+	return s.Requeued.State == "delivering" || s.Requeued.Deferred > 0 || keysWait
+}
+
+// isHeld reports whether c keeps even parked and requeued records from being tried.
+func isHeld(c admin.Condition) bool { return c.Name == "delivery_held" && c.Level == admin.Bad }
