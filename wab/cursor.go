@@ -110,7 +110,7 @@ func (c *cursorStore) write(lazy bool) error {
 	c.changedAt = time.Time{}
 	st := cursorfile.State{
 		Next: c.Next, Highest: c.lastNumber, Synced: c.syncedPositionLocked(),
-		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished, Note: c.Note,
+		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished, Note: c.Note, Lineage: c.lineage,
 	}
 	draft := lazy && c.mayDraftLocked(st)
 	changed := c.Dirty || st.Synced != c.stored.Synced

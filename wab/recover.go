@@ -3,9 +3,13 @@ package wab
 import (
 	"cmp"
 	"io/fs"
+	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/storage/lineage"
+	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/internal/foreign"
 	"github.com/weir-agent/weir/wab/recovery"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -26,6 +30,7 @@ func (l loader) load(fresh bool) error {
 	if err != nil {
 		return err
 	}
+	highestNamed := highestNumber(entries)
 	entries = l.log.retained.Load(l.number, entries)
 	state, err := l.cursor.load()
 	if err != nil {
@@ -43,20 +48,21 @@ func (l loader) load(fresh bool) error {
 	case l.cursor.file.Damaged():
 		l.lastNumber += cursorfile.LostNumbers
 	}
-	for _, e := range entries {
-		if name, ok := segfile.ParseName(e.Name); ok && name.Suffix == segfile.SpareSuffix {
-			l.cursor.Dirty = true // the spare file is removed after the next save
-			if state.Next.Segment <= name.Number {
-				state.Next = Position{Segment: name.Number + 1, Index: 1}
-			}
-		}
+	readers, readersReach := l.readReaders(entries)
+	l.lastNumber = max(l.lastNumber, highestNamed, readersReach)
+	judge := foreign.NewJudge(state, readers)
+	listed := namesWith(entries, segfile.SealedSuffix, segfile.ActiveSuffix)
+	entries, err = l.setAsideForeign(entries, judge)
+	if err != nil {
+		return err
 	}
+	state.Next = l.passSpares(state.Next, entries)
 	l.cursor.atStart = state
 	found, err := l.scanner().Read(entries)
 	if err != nil {
 		return err
 	}
-	l.lastNumber = max(l.lastNumber, found.LastNumber, l.readersReach(entries))
+	l.lineage = lineageOf(found, l.log.run)
 	for _, r := range found.Segments {
 		f := l.adopt(r)
 		l.log.used.Add(f.bytes())
@@ -68,12 +74,7 @@ func (l loader) load(fresh bool) error {
 	for _, r := range found.Empty {
 		l.leftovers = append(l.leftovers, l.adopt(r))
 	}
-	if newest := state.Synced; newest.Segment > 0 {
-		l.reportMissing(Position{Segment: newest.Segment, Index: newest.Index + 1})
-	}
-	for _, f := range l.segs {
-		l.reportMissing(f.before)
-	}
+	l.reportAllMissing(listed, judge)
 	l.cursor.restore(state)
 	l.beginRetention()
 	for _, f := range l.segs {
@@ -84,10 +85,43 @@ func (l loader) load(fresh bool) error {
 	return nil
 }
 
-// readersReach returns the highest segment number in the cursor files of individual readers. A reader can
+// highestNumber returns the highest number of a segment file in any state.
+func highestNumber(entries []vfs.Entry) (highest uint64) {
+	for _, e := range entries {
+		if name, ok := segfile.ParseName(e.Name); ok && !retained.IsHorizon(e.Name) {
+			highest = max(highest, name.Number)
+		}
+	}
+	return highest
+}
+
+// passSpares returns next, or the later position that a spare file proves.
+func (l loader) passSpares(next Position, entries []vfs.Entry) Position {
+	unconfirmed := slices.DeleteFunc(namesWith(entries, segfile.SealedSuffix, segfile.ActiveSuffix),
+		func(name segfile.Name) bool { return name.Number < next.Segment })
+	for _, spare := range namesWith(entries, segfile.SpareSuffix) {
+		l.cursor.Dirty = true // the spare file is removed after the next save
+		if proved := foreign.AfterSpare(spare, unconfirmed); next.Before(proved) {
+			next = proved
+		}
+	}
+	return next
+}
+
+func lineageOf(found recovery.Found, run uint64) lineage.Lineage {
+	var names []segfile.Name
+	for _, r := range slices.Concat(found.Segments, found.Empty) {
+		if !r.Emptied {
+			names = append(names, r.Name)
+		}
+	}
+	return lineage.New(names, run)
+}
+
+// readReaders returns the cursors of individual readers, and the highest segment number in them. A reader can
 // wait at a segment that never got a record, and whose number nothing else remembers. It would skip the
 // records of any new segment below that.
-func (l loader) readersReach(entries []vfs.Entry) (highest uint64) {
+func (l loader) readReaders(entries []vfs.Entry) (cursors []cursorfile.State, highest uint64) {
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name, recovery.CursorName+".") || !e.Mode.IsRegular() {
 			continue
@@ -102,8 +136,9 @@ func (l loader) readersReach(entries []vfs.Entry) (highest uint64) {
 		for _, route := range st.Routes {
 			highest = max(highest, route.From.Segment)
 		}
+		cursors = append(cursors, st)
 	}
-	return highest
+	return cursors, highest
 }
 
 // unusedNumber returns a segment number above any that a lost file may have named.
@@ -161,17 +196,38 @@ func (l loader) adopt(r *recovery.Segment) *segmentFile {
 	return f
 }
 
+// reportAllMissing checks the segments that the cursor and the footers name. listed includes the foreign segments,
+// which are in the quarantine by now.
+func (l loader) reportAllMissing(listed []segfile.Name, judge foreign.Judge) {
+	if newest := l.cursor.atStart.Synced; newest.Segment > 0 {
+		l.reportMissing(Position{Segment: newest.Segment, Index: newest.Index + 1}, false)
+	}
+	for _, f := range l.segs {
+		otherHistory := judge.IsUnknown(segfile.Name{Number: f.number, Run: f.run})
+		isPrevious := func(name segfile.Name) bool { return name.Number == f.before.Segment }
+		if !otherHistory || !slices.ContainsFunc(listed, isPrevious) {
+			l.reportMissing(f.before, otherHistory)
+		}
+	}
+}
+
 // reportMissing reports the segment that ends at end if it should exist but does not. Its records
-// count as both found and lost, so that the totals add up.
-func (l loader) reportMissing(end Position) {
-	if l.cursor.unknown || end.Segment == 0 {
+// count as both found and lost, so that the totals add up. otherHistory means that a cursor which a merge
+// has overwritten may have confirmed them.
+func (l loader) reportMissing(end Position, otherHistory bool) {
+	isRecycled := slices.ContainsFunc(l.leftovers, func(f *segmentFile) bool {
+		return f.phase == emptied && f.number >= end.Segment
+	})
+	if l.cursor.unknown || end.Segment == 0 || isRecycled {
 		return
 	}
 	has := func(number uint64) bool {
 		f := l.segmentFrom(Position{Segment: number})
 		return f != nil && f.number == number
 	}
-	for _, d := range l.scanner().Missing(end, has) {
+	scanner := l.scanner()
+	scanner.CursorLost = scanner.CursorLost || otherHistory
+	for _, d := range scanner.Missing(end, has) {
 		l.mu.Lock()
 		before := l.stats.lost
 		l.mu.Unlock()
@@ -226,7 +282,7 @@ func (l loader) replaceUnread(old, f *segmentFile, held bool) {
 	l.damage.readWorksLocked(old)
 	l.arrived.Broadcast()
 	l.mu.Unlock()
-	l.reportMissing(f.before)
+	l.reportMissing(f.before, false)
 }
 
 // giveUp moves a completely unreadable segment to quarantine and drops it from the list.

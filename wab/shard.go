@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -127,6 +128,9 @@ func (s *Shard) Note() cursorfile.Note {
 	defer s.mu.Unlock()
 	return s.cursor.Note
 }
+
+// Lineage returns what a reader with a cursor file of its own stores there as cursorfile.State.Lineage.
+func (s *Shard) Lineage() lineage.Lineage { return s.lineage }
 
 // BeforeCursorSave has f called before each new position of the cursor is saved. f must not call StoreCursor.
 func (s *Shard) BeforeCursorSave(f func()) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/wab/internal/faults"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -24,6 +25,7 @@ type shardState struct {
 	leftovers []*segmentFile // empty files awaiting removal; only the housekeeper uses it after Open
 	// savedThrough is the last segment that the progress files cover; also only for the housekeeper.
 	savedThrough uint64
+	lineage      lineage.Lineage // fixed by Open
 
 	wakePreparer, wakeHousekeeper, stop chan struct{}
 

@@ -122,7 +122,7 @@ func (c *Consumer) store() error {
 	c.shard.mu.Lock()
 	st := cursorfile.State{
 		Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks), Finished: c.at.Finished,
-		Routes: c.routes, Note: c.at.Note,
+		Routes: c.routes, Note: c.at.Note, Lineage: c.shard.log.Lineage(),
 	}
 	dirty := c.at.Dirty
 	c.at.Dirty = false

@@ -13,6 +13,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -35,8 +36,8 @@ const (
 //	24  8  shard                64  8  synced up to: index       .. 4  CRC-32C of all before it
 //	32  8  next record: segment
 //
-// That is version 1 of a slot. finished.go describes version 2, and sources.go version 3. note.go
-// describes what follows the slots.
+// That is version 1 of a slot. finished.go describes version 2, sources.go version 3, and lineage.go
+// version 4. note.go describes what follows the slots.
 const (
 	magic      = "weir-cur"
 	slotBytes  = 4096
@@ -55,6 +56,8 @@ type State struct {
 	// Routes lists the sources that a consumer takes, in ascending order. It is empty for the log's own cursor.
 	Routes []Route
 	Note   Note
+	// Lineage says whose segments the positions refer to. Releases before 1.5.0 stored none.
+	Lineage lineage.Lineage
 }
 
 // Cursor is an in-memory cursor.
@@ -128,9 +131,9 @@ func (c *File) appendSlot(b []byte, st State) []byte {
 		b = binary.LittleEndian.AppendUint64(b, m.Segment)
 		b = binary.LittleEndian.AppendUint64(b, m.Index)
 	}
-	routes := encodeRoutes(b, st.Routes)
+	tail := appendLineage(encodeRoutes(b, st.Routes), b, st.Lineage)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
-	return append(appendRanges(b, st, slotBytes-len(routes)), routes...)
+	return append(appendRanges(b, st, slotBytes-len(tail)), tail...)
 }
 
 // parseSlot returns a slot's state and generation, and whether it is valid for this shard.
@@ -159,6 +162,7 @@ func (c *File) parseSlot(b []byte) (State, uint64, bool) {
 		st.Marks = append(st.Marks, segfile.Position{Segment: word(10 + 2*i), Index: word(11 + 2*i)})
 	}
 	st.Finished, st.Routes = parseRanges(b, end+4, st.Next), parseRoutes(b[:end], b[end+4:])
+	st.Lineage = parseLineage(b[:end], b[end+4:])
 	return st, word(1), true
 }
 

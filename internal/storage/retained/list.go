@@ -1,6 +1,7 @@
 package retained
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +22,8 @@ type Shard struct {
 	Number   int
 	Horizon  Horizon
 	Segments []Segment // retained or still in the log, in ascending order
+	// Shadowed has the segments whose number is taken by one of Segments, as after a merge of two data directories.
+	Shadowed []Segment
 }
 
 // List returns the shards of a data directory. It is safe while another process has the log open.
@@ -46,7 +49,7 @@ func List(fsys vfs.FS) ([]Shard, error) {
 
 func listShard(fsys vfs.FS, number int) (Shard, error) {
 	shard := Shard{Number: number}
-	found := map[uint64]Segment{}
+	found := map[string]Segment{} // by address
 	for range listings {
 		entries, err := fsys.ReadDir(segfile.ShardDir(number))
 		if err != nil {
@@ -57,16 +60,25 @@ func listShard(fsys vfs.FS, number int) (Shard, error) {
 		for _, e := range entries {
 			if s, ok := parseSegment(number, e.Name); ok && e.Mode.IsRegular() {
 				s.Size = e.Size
-				found[s.Number] = s
+				found[s.Address()] = s
 			} else if h, ok := parseHorizon(e.Name); ok && needsHorizon {
 				shard.Horizon = shard.Horizon.merge(h)
 			}
 		}
 	}
-	for _, n := range slices.Sorted(maps.Keys(found)) {
-		shard.Segments = append(shard.Segments, found[n])
+	for _, s := range slices.SortedFunc(maps.Values(found), listOrder) {
+		if n := len(shard.Segments); n > 0 && shard.Segments[n-1].Number == s.Number {
+			shard.Shadowed = append(shard.Shadowed, s)
+		} else {
+			shard.Segments = append(shard.Segments, s)
+		}
 	}
 	return shard, nil
+}
+
+// listOrder sorts by number. Among equal numbers, a segment in the log comes first, because its Last is 0.
+func listOrder(a, b Segment) int {
+	return cmp.Or(cmp.Compare(a.Number, b.Number), cmp.Compare(a.Last, b.Last), cmp.Compare(a.Run, b.Run))
 }
 
 // Infos is like segfile.List for the retained segments.
@@ -77,7 +89,7 @@ func Infos(fsys vfs.FS) ([]segfile.Info, error) {
 	}
 	var all []segfile.Info
 	for _, shard := range shards {
-		for _, s := range shard.Segments {
+		for _, s := range slices.Concat(shard.Segments, shard.Shadowed) {
 			if !s.Retained {
 				continue
 			}

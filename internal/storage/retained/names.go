@@ -90,3 +90,9 @@ func parseHorizon(file string) (Horizon, bool) {
 	_, err := fmt.Sscanf(name.Suffix, horizonSuffix, &h.Previous, &h.Newest, &h.Time)
 	return h, err == nil && path.Base(h.path(0)) == file
 }
+
+// IsHorizon reports whether file is the name of a horizon.
+func IsHorizon(file string) bool {
+	_, ok := parseHorizon(file)
+	return ok
+}

@@ -135,7 +135,8 @@ func (s *Store) Keep(file string, seg Segment) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sh := s.shards[seg.Shard]
-	i, hasBothNames := sh.search(seg.Number)
+	i, hasNumber := sh.search(seg.Number)
+	hasBothNames := hasNumber && sh.segments[i].Run == seg.Run
 	if !sh.horizon.Exists() || hasBothNames {
 		return false, nil
 	}

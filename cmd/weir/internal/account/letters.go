@@ -64,7 +64,7 @@ func (a *Account) findTwins() {
 	}
 	for letter, err := range a.opts.Letters.List() {
 		s, pos := a.place(letter.Segment, letter.Index)
-		if err != nil || !backlogs[s].Has(pos) { // the store reports its own damage
+		if err != nil || !backlogs[s].Has(pos) || s.isForeign(letter.Segment) { // the store reports its own damage
 			continue
 		}
 		takes := s.takes(letter.Source, pos)
@@ -183,7 +183,7 @@ func (a *Account) expect(letters []deadletter.Letter) (fresh []record.Coordinate
 		s, pos := a.place(l.Segment, l.Index)
 		switch {
 		case a.opts.Letters.Has(l.ID):
-		case backlogs[s].Has(pos) && s.takes(l.Source, pos):
+		case backlogs[s].Has(pos) && s.takes(l.Source, pos) && !s.isForeign(l.Segment):
 			s.twins[pos] = l.ID
 		default:
 			fresh = append(fresh, l.Coordinate)

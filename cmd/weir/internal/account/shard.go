@@ -1,6 +1,7 @@
 package account
 
 import (
+	"path"
 	"slices"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
 )
 
 // Cursor is a sink's view of a shard: a *wab.Shard or a *fanout.Consumer.
@@ -95,6 +97,13 @@ func (s *Shard) finishedLocked() tally.Ranges {
 // holesLocked returns the positions that are known to have no record.
 func (s *Shard) holesLocked() tally.Ranges {
 	return tally.Union(s.torn, s.tally.Ranges(tally.Damaged))
+}
+
+// isForeign reports whether another segment has the number of this one in the log, as after a merge of two data
+// directories.
+func (s *Shard) isForeign(address string) bool {
+	name, ok := segfile.ParseName(path.Base(address))
+	return ok && s.log.Lineage().Excludes(name)
 }
 
 // takes reports whether the record at pos is one for the sink.

@@ -32,6 +32,11 @@ func (d *Daemon) wabOptions(cfg config.Config) wab.Options {
 		LazyCursorSync: cfg.IsEdge(),
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {
+				if step == "merge" {
+					d.unlimited.Warn("two data directories were merged; weir delivers the records of both, perhaps "+
+						"twice or out of order", "detail", err)
+					return
+				}
 				d.log.Error("log operation failed", "shard", shard, "step", step, "error", err)
 			},
 			Attested: func(shard int, head chain.Sum, entries uint64) {

@@ -192,6 +192,13 @@ func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered und
 	for _, g := range findGaps(dir.Horizon, present) {
 		p.addGap(s, g)
 	}
+	for _, f := range dir.Shadowed {
+		if !f.Retained || p.window.overlaps(f.First, f.Last) {
+			p.Missing = append(p.Missing, f.Path+" was not replayed, because a segment from another data directory "+
+				"has its number: copy it and the files instance and routes.json to the same paths in an empty "+
+				"directory, and replay that with --include-undelivered")
+		}
+	}
 	if len(s.selected) > 0 {
 		s.cursor = s.selected[0].From
 		p.shards = append(p.shards, s)

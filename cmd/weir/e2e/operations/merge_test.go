@@ -1,0 +1,174 @@
+//go:build linux
+
+package operations
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
+)
+
+// useMachine runs weir once or twice on the directory of that name, and leaves any mix of delivered records, dead
+// letters and backlogs there.
+func (o *operator) useMachine(name string) {
+	o.must(os.MkdirAll(o.path(name), 0o700))
+	o.must(os.Rename(o.path(name), o.path("data")))
+	for range 1 + o.random.IntN(2) {
+		o.shards = 1 + o.random.IntN(2)
+		o.endOutages()
+		o.start()
+		o.push("socket", "bad", o.random.IntN(2), 0)
+		o.pushSegments()
+		o.run("drain wait")
+		if o.random.IntN(4) > 0 {
+			o.answer(o.anySink(), http.StatusServiceUnavailable)
+			o.pushSegments()
+		}
+		if o.random.IntN(4) == 0 {
+			o.Kill()
+		} else {
+			o.stop()
+		}
+	}
+	o.must(os.Rename(o.path("data"), o.path(name)))
+}
+
+func (o *operator) pushSegments() {
+	for range 1 + o.random.IntN(8) {
+		o.push(pick(o.random, "socket", "http"), "good", 10, 3000)
+	}
+}
+
+func (s *site) endOutages() {
+	for sink := range s.sinks {
+		s.answer(sink, 0)
+	}
+}
+
+// startMerged copies one directory over another, and starts weir on the result with endpoints that accept everything.
+func (s *site) startMerged(from, to string) {
+	weirtest.CopyPrivate(s.t, s.path(from), s.path(to))
+	s.must(os.Rename(s.path(to), s.path("data")))
+	s.endOutages()
+	s.mu.Lock()
+	s.lenient = true
+	s.mu.Unlock()
+	s.start()
+}
+
+func (s *site) wantNothingOwed() {
+	s.t.Helper()
+	if owed := s.owed(); len(owed) > 0 {
+		s.t.Fatalf("the wait ended without %d deliveries, such as %q\n%s", len(owed), owed[0], s.Log)
+	}
+}
+
+func TestHistoriesOfMergesAndRestores(t *testing.T) {
+	for seed := *firstSeed; seed < *firstSeed+uint64(*histories); seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			random := rand.New(rand.NewPCG(seed, 7))
+			sinks := pick(random, map[string][]string{"default": nil}, map[string][]string{"a": nil, "b": {"http"}})
+			o := &operator{site: newSite(t, sinks), random: random}
+			o.file = false
+			o.maxBytes = "16MiB"
+			o.retention = pick(random, "", "", "1h")
+			o.useMachine("one")
+			isCopy, bothGoOn := seed%3 > 0, seed%3 == 2
+			if isCopy {
+				weirtest.CopyPrivate(t, o.path("one"), o.path("two"))
+			}
+			if bothGoOn {
+				o.useMachine("one")
+			}
+			o.useMachine("two")
+			if seed%2 == 0 {
+				o.startMerged("one", "two")
+			} else {
+				o.startMerged("two", "one")
+			}
+			o.try("deadletter requeue --all") // it fails for a letter that is delivered meanwhile
+			o.run("drain wait")
+			o.wantNothingOwed()
+			o.repair()
+		})
+	}
+}
+
+// The cursors of 1.4.0 have no lineage, also after a rollback.
+func TestAMergeOfDirectoriesFromTheLastReleaseDeliversBoth(t *testing.T) {
+	testtier.Full(t)
+	t.Parallel()
+	release := launchtest.BuildRelease(t, "1f0a5c58", "cmd/weir")
+	for _, delivered := range []int{10, 100} { // within the first segment, and beyond the backlog
+		for _, order := range [][2]string{{"ahead", "behind"}, {"behind", "ahead"}} {
+			t.Run(fmt.Sprint(delivered, order), func(t *testing.T) {
+				s := newSite(t, map[string][]string{"default": nil})
+				current := s.Program
+				s.Program = release
+				s.start()
+				for range delivered / 10 {
+					s.push("socket", "good", 10, 3000)
+				}
+				s.run("drain wait")
+				s.stop()
+				s.must(os.Rename(s.path("data"), s.path("ahead")))
+				s.answer("default", http.StatusServiceUnavailable)
+				for _, s.Program = range []string{current, release} {
+					s.start()
+					s.push("socket", "good", 15, 100)
+					s.stop()
+				}
+				s.must(os.Rename(s.path("data"), s.path("behind")))
+				s.Program = current
+				s.startMerged(order[0], order[1])
+				s.run("drain wait --strict")
+				s.wantNothingOwed()
+			})
+		}
+	}
+}
+
+func TestAMergeWithEqualNumbersEndsWithAnExactBalance(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"default": nil})
+	s.answer("default", http.StatusServiceUnavailable)
+	for _, name := range []string{"one", "two"} {
+		s.start()
+		s.run("drain pause")
+		s.push("socket", "good", 20, 0)
+		s.stop()
+		s.must(os.Rename(s.path("data"), s.path(name)))
+	}
+	weirtest.CopyPrivate(t, s.path("one"), s.path("two"))
+	s.must(os.Rename(s.path("two"), s.path("data")))
+	s.start()
+	s.until("both backlogs", func(st admin.Status) bool { return st.Sinks[0].Balance.Stored == 40 })
+	s.endOutages()
+	s.run("drain wait --strict")
+	s.wantNothingOwed()
+	s.until("the balance", func(st admin.Status) bool {
+		return st.Sinks[0].Balance.Delivered == 40 && st.Level == admin.Good
+	})
+}
+
+func TestAReplayNamesTheSegmentsThatAMergeHides(t *testing.T) {
+	t.Parallel()
+	s := newRetainingSite(t, map[string][]string{"default": nil})
+	for _, name := range []string{"one", "two"} {
+		s.start()
+		s.push("socket", "good", 20, 0)
+		s.run("drain wait")
+		s.stop()
+		s.must(os.Rename(s.path("data"), s.path(name)))
+	}
+	s.startMerged("one", "two")
+	s.expect(false, "replay --since all --stdout", "another data directory has its number")
+}

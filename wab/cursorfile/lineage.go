@@ -1,0 +1,47 @@
+package cursorfile
+
+import (
+	"encoding/binary"
+
+	"github.com/weir-agent/weir/internal/storage/lineage"
+)
+
+// Version 4 of a slot continues, after any ranges and routes, with the lineage. A reader that knows only an earlier
+// version ignores it. The checksum covers the generation, so the lineage does not outlive that reader's next save.
+//
+//	0  1  version: 4
+//	1  2  length of the lineage in bytes
+//	3  .. the lineage; see lineage.Lineage.Append
+//	.  4  CRC-32C as for the routes
+const lineageVersion = 4
+
+// appendLineage appends l to the routes of the slot that begins with fields, unless they leave no room for it.
+func appendLineage(routes, fields []byte, l lineage.Lineage) []byte {
+	if !l.Known() {
+		return routes
+	}
+	b := l.Append([]byte{lineageVersion, 0, 0})
+	binary.LittleEndian.PutUint16(b[1:], uint16(len(b)-rangesHeader))
+	b = binary.LittleEndian.AppendUint32(b, routesChecksum(fields, b))
+	if len(fields)+4+len(routes)+len(b) > slotBytes {
+		return routes
+	}
+	return append(routes, b...)
+}
+
+// parseLineage returns the lineage in rest, which follows fields and their checksum. It returns the zero value if the
+// lineage is missing or damaged.
+func parseLineage(fields, rest []byte) lineage.Lineage {
+	for len(rest) >= rangesHeader && rest[0] != 0 {
+		end := rangesHeader + int(binary.LittleEndian.Uint16(rest[1:]))
+		if len(rest) < end+4 {
+			break
+		}
+		intact := binary.LittleEndian.Uint32(rest[end:]) == routesChecksum(fields, rest[:end])
+		if rest[0] == lineageVersion && intact {
+			return lineage.Parse(rest[rangesHeader:end])
+		}
+		rest = rest[end+4:]
+	}
+	return lineage.Lineage{}
+}

@@ -1,0 +1,97 @@
+// Package foreign finds the segments that have come from another data directory, and that the log would skip or
+// delete. wab/README.md, "Merged directories", has the rules. The package does no I/O.
+package foreign
+
+import (
+	"slices"
+
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/segfile"
+)
+
+// Judge knows what the cursors of a shard say about its history.
+type Judge struct {
+	log     cursorfile.State
+	cursors []cursorfile.State // including log
+	tallies []tally.Tally
+}
+
+// NewJudge takes the stored cursors of the log and of its individual readers.
+func NewJudge(log cursorfile.State, readers []cursorfile.State) Judge {
+	j := Judge{log: log, cursors: append(slices.Clone(readers), log)}
+	for _, cursor := range j.cursors {
+		if t, ok := tally.Of(cursor); ok && !cursor.Note.Stale {
+			j.tallies = append(j.tallies, t)
+		}
+	}
+	return j
+}
+
+// Find returns the foreign ones among a shard's segments. The others have one run for each number.
+func (j Judge) Find(segments []segfile.Name) (foreign []segfile.Name) {
+	kept := map[uint64]segfile.Name{}
+	for _, name := range segments {
+		rival, contested := kept[name.Number]
+		if !j.wronglyConfirms(name) && (!contested || j.IsUnknown(rival)) {
+			kept[name.Number] = name
+		}
+	}
+	for _, name := range segments {
+		if own, ok := kept[name.Number]; !ok || own.Run != name.Run {
+			foreign = append(foreign, name)
+		}
+	}
+	return foreign
+}
+
+// IsUnknown reports whether the log's cursor was stored without knowledge of a segment. That alone does not make
+// the segment foreign: its run may have crashed before its first save.
+func (j Judge) IsUnknown(name segfile.Name) bool {
+	if j.log.Lineage.Known() {
+		return j.log.Lineage.Excludes(name)
+	}
+	hasRun := func(t tally.Tally) bool { return t.HasRun(name.Run) }
+	return len(j.tallies) > 0 && !slices.ContainsFunc(j.tallies, hasRun)
+}
+
+// wronglyConfirms reports whether a cursor would skip records of a segment that it has never read.
+func (j Judge) wronglyConfirms(name segfile.Name) bool {
+	start := segfile.Position{Segment: name.Number, Index: 1}
+	for _, cursor := range j.cursors {
+		if start.Before(reach(cursor)) && cursor.Lineage.Excludes(name) {
+			return true
+		}
+	}
+	// A tally may lack some of the log's own runs. It therefore counts only against a segment that the log would
+	// already have removed.
+	next := j.log.Next
+	caughtUp := j.log.Synced.Before(next)
+	passed := name.Number < next.Segment || start.Before(next) && caughtUp
+	return passed && j.IsUnknown(name)
+}
+
+// reach returns the end of the records that a cursor has finished.
+func reach(cursor cursorfile.State) segfile.Position {
+	end := cursor.Next
+	if n := len(cursor.Finished); n > 0 {
+		end = cursor.Finished[n-1].To
+	}
+	for _, route := range cursor.Routes {
+		if end.Before(route.From) {
+			end = route.From
+		}
+	}
+	return end
+}
+
+// AfterSpare returns the position up to which a spare file proves the segments confirmed.
+func AfterSpare(spare segfile.Name, segments []segfile.Name) segfile.Position {
+	number := spare.Number + 1
+	for _, name := range segments {
+		if name.Run != spare.Run {
+			number = min(number, name.Number)
+		}
+	}
+	return segfile.Position{Segment: number, Index: 1}
+}

@@ -1,0 +1,189 @@
+package wab_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"path"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// mergeHistory runs logs on several disks, and knows the records that none of them has confirmed.
+type mergeHistory struct {
+	t      *testing.T
+	random *rand.Rand
+	owed   map[record.ID]bool
+}
+
+func newMergeHistory(t *testing.T, seed int) *mergeHistory {
+	return &mergeHistory{t: t, random: rand.New(rand.NewPCG(uint64(seed), 1)), owed: map[record.ID]bool{}}
+}
+
+func (h *mergeHistory) must(err error) {
+	h.t.Helper()
+	if err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+func (h *mergeHistory) push(s *wab.Shard, records int) {
+	for range records {
+		payload := bytes.Repeat(fmt.Appendf(nil, "%016x", h.random.Uint64()), 400)
+		ticket, err := s.Append(record.Durable, payload)
+		h.must(err)
+		h.must(ticket.Wait())
+		address, index := ticket.Coordinate(0)
+		h.owed[record.ComputeID(address, index, payload)] = true
+	}
+}
+
+func (h *mergeHistory) receive(_ int, records []record.Record) error {
+	for _, r := range records {
+		id := record.ComputeID(r.Segment, r.Index, r.Payload)
+		delete(h.owed, id)
+	}
+	return nil
+}
+
+func (h *mergeHistory) confirm(s *wab.Shard, records int) {
+	from, _ := s.Cursor()
+	reader := s.NewReader(from)
+	read, err := reader.Next(nil, records, 1<<30, wab.Position{})
+	h.must(err)
+	h.must(h.receive(0, read))
+	s.Confirm(reader.Position(), nil)
+	h.must(reader.Close())
+}
+
+// use runs a log on disk a few times, and returns what the last stop or kill leaves.
+func (h *mergeHistory) use(disk *vfstest.Disk) *vfstest.Disk {
+	for range 1 + h.random.IntN(3) {
+		opts := crashOptions()
+		opts.FS = disk
+		opts.Shards = 1 + h.random.IntN(2)
+		opts.Retention = []time.Duration{0, 0, time.Hour}[h.random.IntN(3)]
+		log, err := wab.Open("", opts)
+		h.must(err)
+		for _, s := range log.Writable() {
+			h.push(s, h.random.IntN(40))
+			if h.random.IntN(3) > 0 {
+				h.confirm(s, 1+h.random.IntN(80))
+			}
+		}
+		advance(time.Duration(h.random.IntN(3)) * time.Second)
+		if h.random.IntN(3) == 0 {
+			disk = disk.Kill()
+		}
+		_ = log.Close() // it fails after a kill
+	}
+	if kept := files(h.t, disk, quarantine.Dir, ".segment"); len(kept) > 0 {
+		h.t.Fatalf("the log took its own segments for foreign ones: %q", kept)
+	}
+	return disk
+}
+
+// copyOver is like cp -a. It replaces an existing file only if replaces says so.
+func (h *mergeHistory) copyOver(from, to *vfstest.Disk, replaces func() bool) {
+	for _, name := range from.Names() {
+		content, err := from.Bytes(name)
+		if err != nil || exists(to, name) && !replaces() { // a directory has no bytes
+			continue
+		}
+		if dir := path.Dir(name); dir != "." {
+			if err := vfs.MkdirDurable(to, dir); !errors.Is(err, fs.ErrExist) {
+				h.must(err)
+			}
+		}
+		h.must(vfs.RemoveAny(to, name))
+		put(h.t, to, name, content)
+	}
+}
+
+// wantEverything lets the log remove what it takes for confirmed, and then expects every owed record.
+func (h *mergeHistory) wantEverything(disk *vfstest.Disk) {
+	h.t.Helper()
+	before := strings.Join(disk.Names(), "\n")
+	closeLog(h.t, open(h.t, disk))
+	log := open(h.t, disk)
+	for _, s := range log.Shards() {
+		h.confirm(s, 1<<20)
+	}
+	_, err := quarantine.Reclaim(disk, crashOptions().Codec, h.receive)
+	h.must(err)
+	closeLog(h.t, log)
+	if len(h.owed) > 0 {
+		h.t.Fatalf("%d records are lost from\n%s", len(h.owed), before)
+	}
+	if kept := files(h.t, disk, quarantine.Dir, ".segment"); len(kept) > 0 {
+		h.t.Fatalf("%q are left in the quarantine", kept)
+	}
+}
+
+func TestMergesAndRestoresLoseNoRecord(t *testing.T) {
+	for seed := range testtier.Size(60, 1000) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newMergeHistory(t, seed)
+				from := h.use(vfstest.NewDisk())
+				var to *vfstest.Disk
+				switch seed % 3 {
+				case 0: // unrelated directories
+					to = h.use(vfstest.NewDisk())
+				case 1: // a directory and its older backup
+					to = h.use(from.Clone())
+				case 2: // two copies that both went on
+					to = h.use(from.Clone())
+					from = h.use(from)
+				}
+				if h.random.IntN(2) == 0 {
+					from, to = to, from
+				}
+				share := h.random.IntN(3) // it replaces no file, some or all
+				h.copyOver(from, to, func() bool { return h.random.IntN(2) < share })
+				h.wantEverything(to)
+			})
+		})
+	}
+}
+
+func TestAnInterruptedMergeLosesNoRecord(t *testing.T) {
+	for _, fault := range []vfstest.Fault{{Crash: true}, {Err: syscall.EIO}} {
+		fault.Kinds = vfstest.Mutating
+		for fault.At = 1; fault.At < 20; fault.At++ {
+			synctest.Test(t, func(t *testing.T) {
+				h := newMergeHistory(t, fault.At)
+				behind, ahead := vfstest.NewDisk(), vfstest.NewDisk()
+				log := open(t, behind)
+				h.push(log.Shards()[0], 25)
+				closeLog(t, log)
+				log = open(t, ahead)
+				h.push(log.Shards()[0], 25)
+				h.confirm(log.Shards()[0], 15)
+				closeLog(t, log)
+				h.copyOver(ahead, behind, func() bool { return true })
+
+				failing := vfstest.NewInjector(behind)
+				failing.Add(fault)
+				opts := crashOptions()
+				opts.FS = failing
+				if log, err := wab.Open("", opts); err == nil {
+					_ = log.Close() // the fault may hit it
+				}
+				h.wantEverything(behind.Image(vfstest.Choice{Seed: uint64(fault.At), BothNames: true}))
+			})
+		}
+	}
+}
