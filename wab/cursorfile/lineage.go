@@ -11,16 +11,16 @@ import (
 //
 //	0  1  version: 4
 //	1  2  length of the lineage in bytes
-//	3  .. the lineage; see lineage.Lineage.Append
+//	3  .. the lineage; see lineage.Append
 //	.  4  CRC-32C as for the routes
 const lineageVersion = 4
 
 // appendLineage appends l to the routes of the slot that begins with fields, unless they leave no room for it.
 func appendLineage(routes, fields []byte, l lineage.Lineage) []byte {
-	if !l.Known() {
+	if !lineage.Known(l) {
 		return routes
 	}
-	b := l.Append([]byte{lineageVersion, 0, 0})
+	b := lineage.Append([]byte{lineageVersion, 0, 0}, l)
 	binary.LittleEndian.PutUint16(b[1:], uint16(len(b)-rangesHeader))
 	b = binary.LittleEndian.AppendUint32(b, routesChecksum(fields, b))
 	if len(fields)+4+len(routes)+len(b) > slotBytes {

@@ -17,7 +17,8 @@ const (
 	anyRun   = 0
 )
 
-// Lineage is immutable. The zero value knows nothing.
+// Lineage is immutable. The zero value knows nothing. It has no methods, because public packages pass it on, and its
+// methods would become part of their API.
 type Lineage struct {
 	spans []span // in ascending order; the last one has no end
 }
@@ -49,10 +50,10 @@ func New(found []segfile.Name, run uint64) Lineage {
 }
 
 // Known reports whether l is not the zero value.
-func (l Lineage) Known() bool { return len(l.spans) > 0 }
+func Known(l Lineage) bool { return len(l.spans) > 0 }
 
 // Excludes reports whether l assigns the number of a segment to another run.
-func (l Lineage) Excludes(name segfile.Name) bool {
+func Excludes(l Lineage, name segfile.Name) bool {
 	for _, s := range l.spans {
 		if name.Number <= s.last {
 			return s.run != anyRun && s.run != uint32(name.Run)
@@ -63,7 +64,7 @@ func (l Lineage) Excludes(name segfile.Name) bool {
 
 // Append appends the stored form of l. Each span is its run as a little-endian u32. Each but the last continues with
 // a uvarint, the distance of its last number from that of the previous span.
-func (l Lineage) Append(b []byte) []byte {
+func Append(b []byte, l Lineage) []byte {
 	previous := uint64(0)
 	for i, s := range l.spans {
 		b = binary.LittleEndian.AppendUint32(b, s.run)

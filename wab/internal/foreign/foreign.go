@@ -5,6 +5,7 @@ package foreign
 import (
 	"slices"
 
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -48,8 +49,8 @@ func (j Judge) Find(segments []segfile.Name) (foreign []segfile.Name) {
 // IsUnknown reports whether the log's cursor was stored without knowledge of a segment. That alone does not make
 // the segment foreign: its run may have crashed before its first save.
 func (j Judge) IsUnknown(name segfile.Name) bool {
-	if j.log.Lineage.Known() {
-		return j.log.Lineage.Excludes(name)
+	if lineage.Known(j.log.Lineage) {
+		return lineage.Excludes(j.log.Lineage, name)
 	}
 	hasRun := func(t tally.Tally) bool { return t.HasRun(name.Run) }
 	return len(j.tallies) > 0 && !slices.ContainsFunc(j.tallies, hasRun)
@@ -59,7 +60,7 @@ func (j Judge) IsUnknown(name segfile.Name) bool {
 func (j Judge) wronglyConfirms(name segfile.Name) bool {
 	start := segfile.Position{Segment: name.Number, Index: 1}
 	for _, cursor := range j.cursors {
-		if start.Before(reach(cursor)) && cursor.Lineage.Excludes(name) {
+		if start.Before(reach(cursor)) && lineage.Excludes(cursor.Lineage, name) {
 			return true
 		}
 	}

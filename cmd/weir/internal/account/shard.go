@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/fanout"
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
@@ -103,7 +104,7 @@ func (s *Shard) holesLocked() tally.Ranges {
 // directories.
 func (s *Shard) isForeign(address string) bool {
 	name, ok := segfile.ParseName(path.Base(address))
-	return ok && s.log.Lineage().Excludes(name)
+	return ok && lineage.Excludes(s.log.Lineage(), name)
 }
 
 // takes reports whether the record at pos is one for the sink.
