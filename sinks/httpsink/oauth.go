@@ -18,7 +18,8 @@ func (o *Options) declareTokenRequest(s *setting.Section) {
 	s.Map("oauth_params", &o.OAuthParams, "Further parameters of the OAuth 2 token request, such as resource, as a "+
 		"table. Values are never printed.").Secret()
 	s.Choice("oauth_client_cert", &o.OAuthClientCert, "Whether the token request presents cert_file: auto (if its "+
-		"host name is that of url), always or never.", certAuto, certAlways, certNever)
+		"host name is that of url, and the endpoint does not refuse it), always or never.",
+		certAuto, certAlways, certNever)
 }
 
 func (s *settings) checkTokenRequest(f *setting.Faults) {

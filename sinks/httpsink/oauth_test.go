@@ -2,13 +2,15 @@ package httpsink
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
-	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -18,7 +20,7 @@ func issueTokens(n int, w http.ResponseWriter, _ *request) {
 	fmt.Fprintf(w, `{"access_token":"token-%d","expires_in":3600}`, n)
 }
 
-func TestARecordsRefusalKeepsTheTokenAndAReloadDropsIt(t *testing.T) {
+func TestRefusedRecordsShareOneNewTokenAndAReloadDropsIt(t *testing.T) {
 	t.Parallel()
 	issuer := newEndpoint(t, issueTokens)
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, r *request) {
@@ -27,6 +29,7 @@ func TestARecordsRefusalKeepsTheTokenAndAReloadDropsIt(t *testing.T) {
 		}
 	})
 	s := sinktest.Open(t, New, Options{URL: e.URL, OAuth: oauthAt(t, issuer.URL)})
+	begun := time.Now()
 	for i := range 20 {
 		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(fmt.Sprint("bad", i))), "hold 403")
 		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("good")), "delivered")
@@ -34,21 +37,22 @@ func TestARecordsRefusalKeepsTheTokenAndAReloadDropsIt(t *testing.T) {
 	for i := range 20 { // their retries
 		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(fmt.Sprint("bad", i))), "hold 403")
 	}
-	if n := len(issuer.all()); n != 1 {
-		t.Errorf("%d tokens for 20 refused records, want 1", n)
+	before := len(issuer.all())
+	if most := 2 + int(time.Since(begun)/(30*time.Second)); before > most {
+		t.Errorf("%d tokens for 20 refused records, want %d", before, most)
 	}
 	if err := s.Reload(); err != nil {
 		t.Fatal(err)
 	}
 	wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf("good")), "delivered")
-	if n := len(issuer.all()); n != 2 {
-		t.Errorf("%d tokens after a reload, want 2", n)
+	if n := len(issuer.all()); n != before+1 {
+		t.Errorf("%d tokens after a reload, want %d", n, before+1)
 	}
 }
 
-func TestATokenThatGets403ForEverythingIsReplaced(t *testing.T) {
+func TestATokenThatGets403IsReplacedAtOnce(t *testing.T) {
 	t.Parallel()
-	for challenge, most := range map[string]int{"": 10, `Bearer error="invalid_token"`: 1} {
+	for challenge, revocations := range map[string]int{"": 1, `Bearer error="invalid_token"`: 3} {
 		var valid atomic.Int64
 		e := newEndpoint(t, func(_ int, w http.ResponseWriter, r *request) {
 			if r.header.Get("Authorization") != fmt.Sprint("Bearer token-", valid.Load()) {
@@ -57,12 +61,48 @@ func TestATokenThatGets403ForEverythingIsReplaced(t *testing.T) {
 			}
 		})
 		s := sinktest.Open(t, New, Options{URL: e.URL, OAuth: oauthAt(t, newEndpoint(t, issueTokens).URL)})
-		for round := range 3 {
+		for round := range 1 + revocations {
 			valid.Store(int64(round))
-			for n := 1; s.Deliver(t.Context(), sinktest.BatchOf(fmt.Sprint(round, n)))[0].Verdict != sinks.Delivered; n++ {
-				if n == most {
-					t.Fatalf("%q: revoked token %d is kept after %d refused records", challenge, round-1, n)
-				}
+			wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(fmt.Sprint(round))), "delivered")
+		}
+	}
+}
+
+func TestATokenEndpointThatRefusesTheCertificateIsTriedWithout(t *testing.T) {
+	t.Parallel()
+	authority := sinktest.NewAuthority(t, "gateway")
+	ca, cert, key := authority.Files(t, "weir")
+	refuse := func(state tls.ConnectionState) error {
+		if len(state.PeerCertificates) > 0 {
+			return errors.New("unknown authority")
+		}
+		return nil
+	}
+	for name, config := range map[string]*tls.Config{
+		"TLS 1.2": {VerifyConnection: refuse, MaxVersion: tls.VersionTLS12},
+		"TLS 1.3": {VerifyConnection: refuse},
+		"nginx":   {}, // it completes the handshake, and answers 400
+	} {
+		var issued atomic.Int64
+		issuer := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if err := refuse(*r.TLS); err != nil {
+				http.Error(w, err.Error(), http.StatusBadRequest)
+				return
+			}
+			issueTokens(int(issued.Add(1)), w, nil)
+		}))
+		config.ClientAuth = tls.RequestClientCert
+		config.Certificates = []tls.Certificate{authority.Pair(t, "issuer")}
+		issuer.TLS = config
+		issuer.StartTLS()
+		defer issuer.Close()
+		for setting, want := range map[string]int64{"auto": 1, "always": 0} {
+			reason := reasonOf(t, Options{
+				URL: issuer.URL, CAFile: ca, CertFile: cert, KeyFile: key, OAuth: oauthAt(t, issuer.URL),
+				OAuthClientCert: setting,
+			})
+			if got := issued.Swap(0); got != want {
+				t.Errorf("%s, %s: %d tokens, want %d; %s", name, setting, got, want, reason)
 			}
 		}
 	}

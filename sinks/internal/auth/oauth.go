@@ -67,6 +67,9 @@ type Tokens struct {
 	droppedAt atomic.Pointer[time.Time]
 	// style is where the provider wants the secret, once it has issued a token. fetching guards it.
 	style oauth2.AuthStyle
+	// certWorks means that a request with the certificate has got a token. Such a token may be bound to the
+	// certificate, so a broken connection must not lead to one that is not. fetching guards it.
+	certWorks bool
 }
 
 // Tokens returns a source of tokens that connects through conns, and trusts the authorities in caFile
@@ -79,6 +82,8 @@ func (o OAuth) Tokens(section, caFile string, conns *setup.Conns) (*Tokens, erro
 type Extra struct {
 	TLS    setup.TLS
 	Params map[string]string
+	// CertOptional has a request repeated without the client certificate, if the endpoint may have refused that.
+	CertOptional bool
 }
 
 // NewTokens is like OAuth.Tokens, with a client certificate or further parameters.
@@ -131,6 +136,12 @@ func (t *Tokens) Refused(token string) (dropped bool) {
 	}
 	t.Forget(token)
 	return true
+}
+
+// IsCurrent reports whether token has not been dropped or replaced.
+func IsCurrent(t *Tokens, token string) bool {
+	c := t.current.Load()
+	return c != nil && c.AccessToken == token
 }
 
 // Forget drops a token, if it is the current one.

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
@@ -21,18 +22,50 @@ import (
 // maxFirstErrorBytes leaves room for the second error in a reason.
 const maxFirstErrorBytes = 100
 
-// fetch asks for a token. Until one has been issued, it sends the secret in a header and, if that fails, in the body.
-// The library can do that too, but reports only the second error.
+// fetch asks for a token, with the client certificate if there is one, and if necessary without it.
 func (t *Tokens) fetch(ctx context.Context) (*oauth2.Token, error) {
 	secret, err := t.secret()
 	if err != nil {
 		return nil, err
 	}
-	client, err := t.client()
+	config, err := t.tlsConfig()
 	if err != nil {
 		return nil, &setup.ConfigError{Section: t.section, Err: err}
 	}
-	ctx = context.WithValue(ctx, oauth2.HTTPClient, client)
+	token, failures := t.request(ctx, config, secret)
+	if token != nil {
+		t.certWorks = true
+		return token, nil
+	}
+	if t.extra.CertOptional && !t.certWorks && mayRefuseCert(failures[0]) {
+		anonymous := config.Clone()
+		anonymous.Certificates = nil
+		token, later := t.request(ctx, anonymous, secret)
+		if token != nil {
+			return token, nil
+		}
+		if gotFurther := !mayRefuseCert(later[0]); gotFurther {
+			failures = later
+		}
+	}
+	return nil, t.refusal(failures[0], failures[len(failures)-1], secret)
+}
+
+// mayRefuseCert reports whether a request failed before it reached the OAuth server. With TLS 1.3, a refusal can look
+// like any broken connection. A proxy such as nginx completes the handshake, and answers with an error page.
+func mayRefuseCert(err error) bool {
+	e, answered := errors.AsType[*oauth2.RetrieveError](err)
+	return !answered || e.ErrorCode == "" && !isTemporary(e.Response.StatusCode)
+}
+
+func isTemporary(status int) bool {
+	return status >= 500 || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests
+}
+
+// request returns a token, or the error of each try. Until a token has been issued, it sends the secret in a header
+// and, if that fails, in the body. The library can do that too, but reports only the second error.
+func (t *Tokens) request(ctx context.Context, config *tls.Config, secret string) (*oauth2.Token, []error) {
+	ctx = context.WithValue(ctx, oauth2.HTTPClient, t.client(config))
 	styles := []oauth2.AuthStyle{t.style}
 	if t.style == oauth2.AuthStyleAutoDetect {
 		styles = []oauth2.AuthStyle{oauth2.AuthStyleInHeader, oauth2.AuthStyleInParams}
@@ -46,7 +79,7 @@ func (t *Tokens) fetch(ctx context.Context) (*oauth2.Token, error) {
 		}
 		failures = append(failures, err)
 	}
-	return nil, t.refusal(failures[0], failures[len(failures)-1], secret)
+	return nil, failures
 }
 
 func (t *Tokens) grant(secret string, style oauth2.AuthStyle) *clientcredentials.Config {
@@ -75,8 +108,7 @@ func (t *Tokens) refusal(first, last error, secret string) error {
 		return errors.New("get an OAuth token: " + text)
 	}
 	err := errors.New("oauth_token_url: " + text)
-	status := e.Response.StatusCode
-	if status >= 500 || status == http.StatusRequestTimeout || status == http.StatusTooManyRequests {
+	if isTemporary(e.Response.StatusCode) {
 		return err
 	}
 	return &setup.ConfigError{Section: t.section, Err: err}
@@ -102,8 +134,7 @@ func (t *Tokens) describe(err error, secret string) string {
 	return sinks.CleanReason(text, basic, escaped, secret)
 }
 
-// client returns a client that follows no redirect, which would pass the secret on.
-func (t *Tokens) client() (*http.Client, error) {
+func (t *Tokens) tlsConfig() (*tls.Config, error) {
 	config, err := t.extra.TLS.Config()
 	if err != nil {
 		return nil, err
@@ -114,11 +145,16 @@ func (t *Tokens) client() (*http.Client, error) {
 			config.RootCAs = system
 		}
 	}
+	return config, nil
+}
+
+// client returns a client that follows no redirect, which would pass the secret on.
+func (t *Tokens) client(config *tls.Config) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, DialContext: t.conns.Dial, TLSClientConfig: config,
 			DisableKeepAlives: true,
 		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, nil
+	}
 }

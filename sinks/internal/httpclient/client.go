@@ -48,6 +48,8 @@ type Options struct {
 	// OAuthParams are further parameters of a token request. With OAuthWithCert, it has the client certificate.
 	OAuthParams   map[string]string
 	OAuthWithCert bool
+	// OAuthCertOptional is auth.Extra.CertOptional.
+	OAuthCertOptional bool
 
 	MaxIdle      int // connections that stay open between requests
 	DisableHTTP2 bool

@@ -2,78 +2,26 @@ package httpclient
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
-// A 403 is usually about one request, but some servers also use it for a token that they no longer accept. Providers
-// limit or bill tokens, so a token is replaced only on evidence:
-//
-//	event                                  effect
-//	403 for a request                      the request is a suspect, unless it is known to be at fault
-//	a success                              the suspects are known to be at fault, and the token is not
-//	many suspects, or one for a long time  the token is replaced, at most once in forbiddenPause
-//	a new token has cured a 403            the pause ends
-const (
-	manySuspects      = 10
-	forbiddenPatience = 30 * time.Second
-	forbiddenPause    = 5 * time.Minute
-	// maxAtFault bounds the memory. Forgetting a request costs at most a token.
-	maxAtFault = 4096
-)
+// forbiddenPause is the least time between two tokens that are replaced because of a 403. That status is usually
+// about one request, but some servers also use it for a revoked token. Providers limit or bill tokens.
+const forbiddenPause = 30 * time.Second
 
-// forbidden decides whether answers with 403 are the token's fault. It is safe for concurrent use.
+// forbidden decides whether an answer with 403 replaces the token. It is safe for concurrent use.
 type forbidden struct {
-	hasSuspects atomic.Bool // spares a success the lock
-
 	mu         sync.Mutex
-	suspects   map[string]bool // by idempotency key
-	since      time.Time       // of the first suspect
-	atFault    map[string]bool
 	replacedAt time.Time
 }
 
-// note records a 403 for the request with that key, which may be empty, and reports whether to replace the token.
-func (f *forbidden) note(key string, now time.Time) (replace bool) {
+// note records a 403, and calls replace unless the pause since the last replacement is still running. A concurrent
+// call returns only after replace has.
+func (f *forbidden) note(now time.Time, replace func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.atFault[key] {
-		return false
-	}
-	if f.suspects == nil {
-		f.suspects = map[string]bool{}
-		f.since = now
-		f.hasSuspects.Store(true)
-	}
-	if len(f.suspects) < maxAtFault {
-		f.suspects[key] = true
-	}
-	blamesToken := len(f.suspects) >= manySuspects || now.Sub(f.since) >= forbiddenPatience
-	if !blamesToken || now.Sub(f.replacedAt) < forbiddenPause {
-		return false
-	}
-	f.replacedAt = now
-	return true
-}
-
-// accepted records a success of the request with that key.
-func (f *forbidden) accepted(key string) {
-	if !f.hasSuspects.Load() {
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	suspects := f.suspects
-	f.suspects = nil
-	f.hasSuspects.Store(false)
-	if isCured := key != "" && suspects[key]; isCured {
-		f.replacedAt = time.Time{}
-		return
-	}
-	if f.atFault == nil || len(f.atFault) > maxAtFault {
-		f.atFault = map[string]bool{}
-	}
-	for suspect := range suspects {
-		f.atFault[suspect] = suspect != "" // requests without a key cannot be told apart
+	if now.Sub(f.replacedAt) >= forbiddenPause {
+		f.replacedAt = now
+		replace()
 	}
 }

@@ -19,6 +19,7 @@ func (s *Client) openHosted() (err error) {
 		if s.cfg.OAuthWithCert {
 			extra.TLS.CertFile = s.cfg.CertFile
 			extra.TLS.KeyFile = s.cfg.KeyFile
+			extra.CertOptional = s.cfg.OAuthCertOptional && s.cfg.CertFile != ""
 		}
 		s.tokens, err = auth.NewTokens(s.cfg.OAuth, s.cfg.Section, extra, s.Conns)
 	} else if s.cfg.AWSService != "" {
@@ -73,18 +74,16 @@ func (w *Worker) WithToken(header http.Header, send func(http.Header) (sinks.Out
 		header["Authorization"] = []string{"Bearer " + token}
 		w.secrets = append(w.secrets[:0], token)
 		o, refusal := send(header)
-		key := header.Get("Idempotency-Key")
 		if o.Verdict == sinks.Delivered {
 			tokens.Accepted()
-			w.owner.forbidden.accepted(key)
 		}
 		dropped := false
 		switch {
 		case refusal == InvalidToken:
 			dropped = tokens.Refused(token)
-		case refusal == Forbidden && w.owner.forbidden.note(key, time.Now()):
-			tokens.Forget(token)
-			dropped = true
+		case refusal == Forbidden && !fresh:
+			w.owner.forbidden.note(time.Now(), func() { tokens.Forget(token) })
+			dropped = !auth.IsCurrent(tokens, token) // perhaps because of another request
 		}
 		if !dropped || fresh || try == 2 {
 			return o
