@@ -240,6 +240,10 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 func (f *replayFlags) execute(ctx context.Context, s streams, socket string, plan *replay.Plan, to destination,
 	progress func(replay.Progress),
 ) (replay.Result, error) {
+	if !f.stdout && f.onlyCounts(to.sink) {
+		fmt.Fprintln(s.err, "this only counts the records: a real run needs a configured sink, --to or --stdout")
+		return plan.Count(ctx, progress), nil
+	}
 	if f.dryRun && !f.stdout {
 		sink, err := to.openDry()
 		if err != nil {

@@ -7,12 +7,14 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
+	"github.com/weir-agent/weir/drain"
 )
 
 const (
@@ -110,25 +112,32 @@ func (l *daemonLink) noteProgress(p replay.Progress) {
 
 // lagWatch judges a sink from one status after another. The zero value is ready to use.
 type lagWatch struct {
-	started  bool
-	failures uint64 // in the last status
+	failures map[int]uint64 // by shard, in the last status
 	until    time.Time
 }
 
-// isBehind reports whether the sink's live records are late, or are about to be because a request has just failed.
+// isBehind reports whether the sink's live records are late, or are about to be because it was just throttled.
 func (w *lagWatch) isBehind(s *admin.SinkState, linger time.Duration, now time.Time) bool {
-	var failures uint64
+	failures := map[int]uint64{}
 	for i := range s.Shards {
-		failures += s.Shards[i].Drain.Failed
+		shard := &s.Shards[i]
+		failures[i] = shard.Drain.Failed
+		justFailed := w.failures != nil && failures[i] > w.failures[i]
+		// Neither a paused sink nor a record that the endpoint refuses gains anything from more of the quota.
+		isRefused := shard.Drain.Trouble == string(drain.RejectsAll) || shard.Drain.Trouble == string(drain.Denied)
+		waiting := shard.BacklogRecords > 0 && !s.Paused && !isRefused
+		late := waiting && seconds(shard.OldestAgeSeconds) > max(linger, 0)+lateAfter
+		if late || justFailed && isThrottled(&shard.Drain) {
+			w.until = now.Add(recoveryTime)
+		}
 	}
-	justFailed := w.started && failures > w.failures
-	w.started = true
 	w.failures = failures
-
-	waiting := s.BacklogRecords > 0 && !s.Paused // a paused sink needs none of the quota
-	late := waiting && seconds(s.OldestAgeSeconds) > max(linger, 0)+lateAfter
-	if late || justFailed {
-		w.until = now.Add(recoveryTime)
-	}
 	return now.Before(w.until)
+}
+
+// isThrottled also reads the last error, because a brief trouble can end between two polls.
+func isThrottled(d *admin.Drain) bool {
+	_, reason, _ := strings.Cut(d.LastError, ": ") // after the verdict
+	askedToWait := strings.HasPrefix(reason, "HTTP 429") || strings.HasPrefix(reason, "HTTP 503")
+	return askedToWait || d.Trouble == string(drain.Throttled)
 }

@@ -49,6 +49,7 @@ func (f *replayFlags) destination(cfg *config.Config) (destination, error) {
 		err = fmt.Errorf("sink %s delivers to a hub or a broker, which would drop the replay as duplicates: run weir "+
 			"replay at the last hop, the weir that delivers to the destination. To send from here directly, use --to",
 			sink.Name)
+	case f.onlyCounts(sink):
 	case sink.Unchosen():
 		err = errors.New("no sink is configured, and a replay does not write to the daemon's default file: pass the " +
 			"daemon's --config or --sink-url, another sink with --to, or --stdout. To count the records, " +
@@ -58,6 +59,11 @@ func (f *replayFlags) destination(cfg *config.Config) (destination, error) {
 			"--stdout --dry-run", sink.Name)
 	}
 	return destination{config: cfg, sink: sink, foreign: f.to != ""}, err
+}
+
+// onlyCounts reports whether this is a dry run for a daemon whose sink takes no replay.
+func (f *replayFlags) onlyCounts(sink *config.Sink) bool {
+	return f.dryRun && f.to == "" && (sink.Unchosen() || sink.Type == "discard")
 }
 
 // chooseSink never chooses several sinks, because those that lost nothing would get duplicates.
