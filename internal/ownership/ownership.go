@@ -36,17 +36,21 @@ func CheckFolder(path string, sticky bool) error {
 	if sticky && info.Mode()&fs.ModeSticky != 0 && ownerOf(info) == root {
 		return nil
 	}
-	return check(path, info, ", or use a subdirectory")
+	chown := "chown -R" // the files in it are checked too
+	if sticky {
+		chown = "chown" // it may hold the files of other programs
+	}
+	return check(path, info, chown, ", or use a subdirectory")
 }
 
 // CheckFile is like CheckFolder, but for a file.
-func CheckFile(path string, info fs.FileInfo) error { return check(path, info, "") }
+func CheckFile(path string, info fs.FileInfo) error { return check(path, info, "chown", "") }
 
-func check(path string, info fs.FileInfo, or string) error {
+func check(path string, info fs.FileInfo, chown, or string) error {
 	own, uid := uint32(os.Geteuid()), ownerOf(info)
 	if uid != own && uid != root {
-		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: chown %d %s",
-			path, uid, ErrForeign, own, shellWord(path))
+		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: %s %d %s",
+			path, uid, ErrForeign, chown, own, shellWord(path))
 	}
 	if othersCanWrite(path, info) {
 		return fmt.Errorf("%s has mode %#o: %w; run: chmod go-w %s%s", path, info.Mode().Perm(), ErrForeign,

@@ -45,7 +45,7 @@ func TestDirsWritableByOthersAreRejected(t *testing.T) {
 		{"readable", own, 0o755, false, ""},
 		{"others may write", own, 0o707, false, "chmod go-w "},
 		{"all may write", own, 0o777, false, "chmod go-w "},
-		{"another owner", stranger, 0o755, false, "chown "},
+		{"another owner", stranger, 0o755, false, "chown -R "},
 		{"another owner, and private", stranger, 0o700, true, "chown "},
 		{"sticky, where that does not help", root, 0o777 | os.ModeSticky, false, "chmod go-w "},
 		{"sticky", root, 0o777 | os.ModeSticky, true, ""},

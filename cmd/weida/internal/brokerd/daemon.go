@@ -132,11 +132,19 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 
 // tightenDataDir repairs the modes of the broker's files.
 func (c *Config) tightenDataDir(log *slog.Logger) {
-	sockets := []string{filepath.Dir(c.Admin.Socket)}
-	if c.Broker.Socket != noSocket {
-		sockets = append(sockets, filepath.Dir(c.Broker.Socket))
+	own := service.OwnFiles{
+		DataDir: c.Broker.DataDir, Locked: []string{c.Admin.Socket},
+		IdentityDirs: []string{filepath.Join(c.Broker.DataDir, "identity")},
 	}
-	service.Tighten(log, "broker.data_dir", c.Broker.DataDir, sockets...)
+	own.Patterns = append(service.LogPatterns("queues/*/"), "queues/", "queues/*/", "cluster.lock", "cluster/",
+		"cluster/jetstream/...")
+	for i := range c.Connectors {
+		own.Patterns = append(own.Patterns, "connector-"+c.Connectors[i].Name)
+	}
+	if c.Broker.Socket != noSocket {
+		own.Locked = append(own.Locked, c.Broker.Socket)
+	}
+	service.Tighten(log, "broker.data_dir", own)
 }
 
 // open opens the data directory, the queues and the admin listeners.

@@ -11,7 +11,7 @@ import (
 // repairModes takes back the permissions that other users have gained on weir's files, as they do with each mount of
 // a Kubernetes volume that has an fsGroup.
 func repairModes(cfg *config.Config, log *slog.Logger) {
-	service.Tighten(log, "wab.dir", cfg.WAB.Dir, cfg.OwnDirs()...)
+	service.Tighten(log, "wab.dir", cfg.OwnFiles())
 }
 
 // warnOfClosedSocket logs a directory that keeps out the users whom socket.mode lets in.
