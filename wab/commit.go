@@ -285,6 +285,9 @@ func (c *committer) writeLocked(g *group) {
 		return
 	}
 	c.log.used.Add(g.end - before - g.charged)
+	if g.first == 1 {
+		f.first = g.time
+	}
 	f.off, f.index, f.last = g.end, g.first+uint64(g.count)-1, g.time
 	c.stats.countWritten(g)
 	c.stats.groups++

@@ -14,7 +14,8 @@ const erasePollInterval = 20 * time.Millisecond
 // seals the active segments, and waits until their records are confirmed. If ctx ends first, it deletes what it can,
 // and returns an error. It never deletes an unconfirmed record, or the quarantine.
 //
-// Unless until is zero, Erase keeps the retained segments that have only records from that time or later.
+// Unless until is zero, Erase keeps the retained segments that have only records from that time or later. It does
+// not wait for such a segment either, unless its file may have been reused.
 func (l *Log) Erase(ctx context.Context, until time.Time) error {
 	l.erasures.Add(1)
 	defer l.erasures.Add(-1)
@@ -24,13 +25,13 @@ func (l *Log) Erase(ctx context.Context, until time.Time) error {
 	}
 	var errs []error
 	for _, s := range l.shards {
-		errs = append(errs, s.awaitRetired(ctx), l.retained.Erase(s.number, until))
+		errs = append(errs, s.awaitRetired(ctx, until), l.retained.Erase(s.number, until))
 	}
 	return errors.Join(errs...)
 }
 
-// awaitRetired waits until no file from before the last shrink holds a record.
-func (s *Shard) awaitRetired(ctx context.Context) error {
+// awaitRetired waits until no file from before the last shrink may hold a record to erase.
+func (s *Shard) awaitRetired(ctx context.Context, until time.Time) error {
 	tick := time.NewTicker(erasePollInterval)
 	defer tick.Stop()
 	for {
@@ -39,7 +40,8 @@ func (s *Shard) awaitRetired(ctx context.Context) error {
 		left := s.segs.first(func(f *segmentFile) bool {
 			isOld := !s.writable || f.number <= s.preparer.retiredUpTo
 			isBlank := f.index == 0 && f.phase == sealed // sealing has cut off whatever a reused file held
-			return isOld && !isBlank
+			isLater := !until.IsZero() && f.pristine && min(f.first, f.last) >= until.UnixNano()
+			return isOld && !isBlank && !isLater
 		})
 		s.mu.Unlock()
 		if !pending && left == nil {

@@ -119,6 +119,7 @@ func (p *preparer) makeSegment(number uint64, spare *segmentFile, want int64) (*
 		return nil, fmt.Errorf("wab: create segment %d of %s: %w", number, p.dir, err)
 	}
 	f.header = plan.Header
+	f.pristine = spare == nil
 	f.setEnd(segment.HeaderBytes, 0)
 	return f, nil
 }

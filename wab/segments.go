@@ -126,6 +126,8 @@ type segmentFile struct {
 	failed error // why it was retired, or is untouched
 	// recovered: written by an earlier run, so it may never have been synced. It never changes.
 	recovered bool
+	// pristine: this run made it from a new file, so it has no bytes of an earlier segment.
+	pristine bool
 	// failingSince is when reads began to fail, or zero.
 	failingSince time.Time
 	// torn counts invalid records that were never proved synced. They are not counted as lost.

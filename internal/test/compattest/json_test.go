@@ -16,6 +16,7 @@ var documents = map[string]string{
 	"weir status":              "cmd/weir/internal/admin.Status",
 	"weir where":               "cmd/weir/internal/locate.Record",
 	"weir name":                "cmd/weir/internal/admin.Name",
+	"weir erase":               "cmd/weir/internal/admin.Erasure",
 	"weir reload":              "cmd/weir/internal/admin.ReloadResult",
 	"weir /api/v1/deadletters": "cmd/weir/internal/admin.Letters",
 	"weir requeue request":     "cmd/weir/internal/admin.LetterChange",

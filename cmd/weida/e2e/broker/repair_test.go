@@ -24,6 +24,7 @@ func TestOperatorRepairsQueues(t *testing.T) {
 	queue("requeue", "/dead", "--to", "/dead").Want(t, 1, "", "another queue")
 	queue("requeue", "/dead", "--limit", "2").Want(t, 0, "2 moved to /q, 1 left in /dead\n", "")
 	queue("purge", "/q").Want(t, 2, "", "would delete 2 messages")
+	queue("purge", "/dead").Want(t, 2, "", "would delete 1 message")
 	queue("purge", "/dead", "--yes").Want(t, 0, "1 deleted, 0 left in /dead\n", "")
 	p.Kill()
 	p, urls = weidatest.Broker(t, file, 2)

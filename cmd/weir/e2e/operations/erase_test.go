@@ -96,8 +96,12 @@ func TestErasureKeepsWaitingAndLaterRecords(t *testing.T) {
 	stored := regexp.MustCompile(`stored (\S+)`).FindStringSubmatch(s.run("where secret", "delivered"))[1]
 
 	s.answer("default", 503)
+	s.endOfThisSecond()
 	s.track("waiting")
-	s.expect(false, "erase --yes --timeout 200ms --until "+stored, "incomplete", "has yet to get")
+	s.run("erase --yes --until "+stored, "a replay now reaches back to")
+	if out := s.expect(false, "erase --yes --timeout 200ms", "has yet to get"); strings.Contains(out, "discard") {
+		t.Errorf("the advice would destroy the waiting record: %s", out)
+	}
 	if left := s.filesWith("secret"); len(left) > 0 {
 		t.Errorf("the record is still in %q", left)
 	}

@@ -7,14 +7,44 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 )
 
-// eraseRoutes adds the route behind weir erase. Its query has wait, a duration, and optionally until, an RFC 3339
-// time.
+// Erasure describes the segments that an erasure would delete.
+type Erasure struct {
+	Records uint64 `json:"records"` // that every sink has finished
+	// Waiting counts their other records. The erasure waits for their delivery.
+	Waiting uint64    `json:"waiting_records"`
+	Bytes   int64     `json:"bytes"`
+	Newest  time.Time `json:"newest,omitzero"` // when the last record was stored
+}
+
+func untilOf(r *http.Request) (time.Time, error) {
+	text := r.URL.Query().Get("until")
+	if text == "" {
+		return time.Time{}, nil
+	}
+	return time.Parse(time.RFC3339Nano, text)
+}
+
+// eraseRoutes adds the routes behind weir erase. Their query may have until, an RFC 3339 time. The erasure itself
+// also needs wait, a duration.
 func (o Options) eraseRoutes(mux *http.ServeMux) {
+	mux.HandleFunc("GET /api/v1/erase/preview", func(w http.ResponseWriter, r *http.Request) {
+		until, err := untilOf(r)
+		if err != nil {
+			httpadmin.Text(w, http.StatusBadRequest, "erase: "+err.Error()+"\n")
+			return
+		}
+		erasure, err := o.PreviewErase(until)
+		if err != nil {
+			httpadmin.Text(w, http.StatusInternalServerError, err.Error()+"\n")
+			return
+		}
+		httpadmin.JSON(w, erasure)
+	})
 	mux.HandleFunc("POST /api/v1/erase", func(w http.ResponseWriter, r *http.Request) {
 		var until time.Time
 		wait, err := time.ParseDuration(r.URL.Query().Get("wait"))
-		if text := r.URL.Query().Get("until"); err == nil && text != "" {
-			until, err = time.Parse(time.RFC3339Nano, text)
+		if err == nil {
+			until, err = untilOf(r)
 		}
 		if err != nil {
 			httpadmin.Text(w, http.StatusBadRequest, "erase: "+err.Error()+"\n")

@@ -161,7 +161,9 @@ func findIn(stores []LetterStore, text string, ids [][]record.ID) error {
 		id, err := s.Find(text)
 		switch {
 		case err == nil:
-			ids[i] = append(ids[i], id)
+			if !slices.Contains(ids[i], id) { // a preview would count it twice
+				ids[i] = append(ids[i], id)
+			}
 			found = true
 		case !errors.Is(err, deadletter.ErrNotFound):
 			return err

@@ -55,6 +55,8 @@ type Options struct {
 	// Erase removes delivered and dropped records from the disk, like wab.Log.Erase. It waits that long for the
 	// backlog. Its error lists what is left.
 	Erase func(ctx context.Context, until time.Time, wait time.Duration) error
+	// PreviewErase says what Erase would delete.
+	PreviewErase func(until time.Time) (Erasure, error)
 	// Replays, if not nil, takes the reports of weir replay.
 	Replays *Replays
 	// Log has the names of the producers.

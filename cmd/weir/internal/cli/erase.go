@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -51,7 +52,7 @@ func newErase(s streams) *cobra.Command {
 			return err
 		}
 		if !*yes {
-			return command.Usage(previewErase(&st, scope))
+			return command.Usage(previewErase(ctx, c, query, scope))
 		}
 		c.http.Timeout = 0 // rewriting a large dead-letter queue takes as long as it takes
 		if _, err := c.request(ctx, http.MethodPost, "/api/v1/erase?"+query.Encode(), nil); err != nil {
@@ -68,6 +69,9 @@ func newErase(s streams) *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("find out which dead letters were kept: %w", err)
 		}
+		if r := after.Retention; query.Has("until") && r != nil && r.Since != nil {
+			fmt.Fprintln(s.out, "a replay now reaches back to", r.Since.Local().Format(time.RFC3339))
+		}
 		if after.DeadLetters.Records > 0 {
 			fmt.Fprintf(s.out, "kept %s; to erase one, drop it and run weir erase again\n", after.DeadLetters.Describe())
 		}
@@ -80,9 +84,34 @@ func newErase(s streams) *cobra.Command {
 	return cmd
 }
 
-func previewErase(st *admin.Status, scope string) error {
-	if st.Retention != nil {
-		scope += fmt.Sprintf(", with up to %s of retained segments", units.RoundSize(st.Retention.Bytes))
+// previewErase returns the error for an erasure that is not confirmed.
+func previewErase(ctx context.Context, c *adminClient, query url.Values, scope string) error {
+	var erasure admin.Erasure
+	body, err := c.request(ctx, http.MethodGet, "/api/v1/erase/preview?"+query.Encode(), nil)
+	if err == nil {
+		err = json.Unmarshal(body, &erasure)
 	}
-	return fmt.Errorf("erase would permanently delete %s, so that no replay can send them: pass --yes to confirm", scope)
+	if err != nil { // a daemon of an earlier release lacks the route
+		return fmt.Errorf("erase would permanently delete %s, and the other delivered records in their segments: pass "+
+			"--yes to confirm. They could not be counted: %w", scope, err)
+	}
+	until, _ := time.Parse(time.RFC3339, query.Get("until")) // zero if there is none
+	return fmt.Errorf("erase would permanently delete %s. %s: pass --yes to confirm", scope,
+		describeErasure(erasure, until))
+}
+
+func describeErasure(e admin.Erasure, until time.Time) string {
+	if e.Records+e.Waiting == 0 {
+		return "That includes no record that a replay could still send"
+	}
+	text := "That is " + units.Count(e.Records, "record")
+	if e.Waiting > 0 {
+		text += fmt.Sprintf(", and %d more once they are delivered,", e.Waiting)
+	}
+	text += " in " + units.RoundSize(e.Bytes) + " of segments. "
+	if !until.IsZero() && !e.Newest.Before(until) {
+		text += "Only whole segments are deleted, so this includes later records, stored up to " +
+			e.Newest.Local().Format(time.RFC3339) + ". "
+	}
+	return text + "No replay can send them afterwards"
 }

@@ -244,6 +244,9 @@ func (d *Daemon) open(cfg config.Config) error {
 		Replays:      &d.replays,
 		Erase:        d.erase,
 		Log:          d.wab,
+		PreviewErase: func(until time.Time) (admin.Erasure, error) {
+			return inventory.ErasureLoss(d.data, d.wab, until)
+		},
 	}
 	cfg.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
 	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {

@@ -32,8 +32,7 @@ func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration)
 	var left []error
 	if err := d.eraseLog(ctx, until, wait); errors.Is(err, context.DeadlineExceeded) {
 		left = append(left, fmt.Errorf("the log keeps the segments with records that a sink has yet to get, after "+
-			"waiting for %s: restore delivery or run weir drain discard, then run weir erase again",
-			units.FormatDuration(wait)))
+			"waiting for %s: restore delivery, then run weir erase again", units.FormatDuration(wait)))
 	} else {
 		left = append(left, err)
 	}
@@ -44,7 +43,8 @@ func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration)
 	left = append(left, d.findUnmanaged())
 	if kept, _ := d.data.ReadDir(quarantine.Dir); len(kept) > 0 {
 		left = append(left, fmt.Errorf("%s/ has copies of damaged or unreadable data, which may hold any record: see "+
-			"weir quarantine list, and delete the files that you no longer need", quarantine.Dir))
+			"weir quarantine list, and delete the files that you no longer need. Keep those that end in .segment, "+
+			"which have undelivered records", quarantine.Dir))
 	}
 	err = errors.Join(left...)
 	d.unlimited.Warn("an operator erased delivered and dropped records", "until", describeUntil(until),
@@ -61,8 +61,8 @@ func (d *Daemon) findUnmanaged() error {
 		switch {
 		case isQueue && isOpen:
 		case strings.HasPrefix(e.Name, config.DeadLetterDir(config.DefaultName)) && e.Mode.IsDir():
-			err = errors.Join(err, fmt.Errorf("%q may hold dead letters, but weir has not opened it: delete it, or "+
-				"fix the error that the log output shows at startup, and restart weir", e.Name+"/"))
+			err = errors.Join(err, fmt.Errorf("%q may hold dead letters, but weir has not opened it: fix the error "+
+				"that the log output shows at startup and restart weir, or delete it with all its records", e.Name+"/"))
 		case strings.HasPrefix(e.Name, inventory.ReplayDirPrefix) && e.Mode.IsDir():
 			err = errors.Join(err, fmt.Errorf("%q may hold the rejected records of a replay that was killed: "+
 				"delete it", e.Name+"/"))

@@ -129,6 +129,7 @@ func diskOf(data vfs.FS, w *config.WAB, shards []retained.Shard) budget.Disk {
 type deliveredSegment struct {
 	retained.Segment
 	records uint64
+	waiting uint64 // its other records
 }
 
 // measureDelivered also counts in a segment that is still in the log, since a replay reads that too. next is the
@@ -154,11 +155,13 @@ func measureDelivered(data vfs.FS, listed retained.Segment, next segfile.Positio
 		return s, nil
 	}
 	s.Size = extent.End
+	s.First = extent.First
 	s.Last = extent.Last
 	if listed.Number > next.Segment {
 		s.records = 0
 	} else if listed.Number == next.Segment {
 		s.records = min(s.records, max(next.Index, 1)-1)
 	}
+	s.waiting = extent.Records - s.records
 	return s, nil
 }

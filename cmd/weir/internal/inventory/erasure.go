@@ -1,0 +1,62 @@
+package inventory
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// ErasureLoss predicts which records log.Erase takes from the reach of a replay. data is the log's directory.
+func ErasureLoss(data vfs.FS, log *wab.Log, until time.Time) (loss admin.Erasure, err error) {
+	data = retained.FollowRenames(data)
+	shards, err := retained.List(data)
+	if err != nil {
+		return loss, err
+	}
+	for _, shard := range shards {
+		if shard.Number >= len(log.Shards()) { // it has appeared since the log was opened
+			continue
+		}
+		next, _ := log.Shards()[shard.Number].Cursor()
+		var segments []deliveredSegment
+		for _, listed := range slices.Concat(shard.Segments, shard.Shadowed) {
+			s, err := measureDelivered(data, listed, next)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return loss, fmt.Errorf("read %s: %w", listed.Path, err)
+			}
+			if s.records+s.waiting > 0 {
+				segments = append(segments, s)
+			}
+		}
+		if keepsLater := !until.IsZero() && shard.Horizon.Exists(); keepsLater {
+			segments = upToTime(segments, until)
+		}
+		for _, s := range segments {
+			loss.Records += s.records
+			loss.Waiting += s.waiting
+			loss.Bytes += s.Size
+			if last := time.Unix(0, s.Last); last.After(loss.Newest) {
+				loss.Newest = last
+			}
+		}
+	}
+	return loss, nil
+}
+
+// upToTime returns the segments up to the last one with a record from before until, like retained.Store.Erase.
+func upToTime(segments []deliveredSegment, until time.Time) []deliveredSegment {
+	last := uint64(0)
+	for _, s := range segments {
+		if min(s.First, s.Last) < until.UnixNano() {
+			last = max(last, s.Number)
+		}
+	}
+	return slices.DeleteFunc(segments, func(s deliveredSegment) bool { return s.Number > last })
+}

@@ -1,0 +1,48 @@
+package wab_test
+
+import (
+	"bytes"
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+func TestEraseWaitsForALaterSegmentOnlyIfItsFileWasReused(t *testing.T) {
+	secret, later := []byte("secret"), []byte("later")
+	for retention, reused := range map[time.Duration]bool{0: true, time.Hour: false} {
+		synctest.Test(t, func(t *testing.T) {
+			disk := vfstest.NewDisk()
+			log := openRetaining(t, disk, func(o *wab.Options) { o.Retention = retention })
+			s := log.Shards()[0]
+			store := func(payload []byte) {
+				ticket, err := s.Append(record.Durable, payload)
+				if err != nil || ticket.Wait() != nil {
+					t.Fatalf("append: %v", err)
+				}
+			}
+			for range 6 {
+				store(bytes.Repeat(secret, 10<<10))
+				s.Confirm(s.Stats().Committed, nil)
+				advance(time.Second)
+			}
+			if err := s.Seal(); err != nil {
+				t.Fatal(err)
+			}
+			advance(time.Second)
+			until := time.Now()
+			store(later)
+
+			limited, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			err := log.Erase(limited, until)
+			if left := diskHas(t, disk, secret); (err != nil) != reused || left != reused || !diskHas(t, disk, later) {
+				t.Errorf("reused %t: Erase returns %v; the secret is left: %t", reused, err, left)
+			}
+		})
+	}
+}
