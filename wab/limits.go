@@ -14,14 +14,18 @@ type limits struct {
 	maxBytes, segmentBytes, quarantineBytes atomic.Int64
 	minFreeBytes                            atomic.Int64
 
-	space int64 // available to the log when it was opened
+	space int64 // the most that was available to the log when it was opened, or at a call of SetLimits
 }
 
 // SetLimits changes Options.MaxBytes and Options.MinFreeBytes. It deletes no record: a log that is over its new
-// limit refuses appends until enough records are confirmed. Calls must not overlap.
+// limit refuses appends until enough records are confirmed. The default limit rises if more space has become
+// available. Calls must not overlap.
 func (l *Log) SetLimits(maxBytes, minFreeBytes int64) error {
 	if maxBytes < 0 {
 		return fmt.Errorf("wab: set limits: MaxBytes is %d; it must not be negative", maxBytes)
+	}
+	if free, _, err := l.folder.Space(); err == nil && len(l.shards) > 0 { // otherwise the last measurement holds
+		l.limits.space = max(l.limits.space, free+l.diskBytes())
 	}
 	o := l.opts
 	o.MaxBytes = maxBytes

@@ -72,3 +72,18 @@ func TestSetLimits(t *testing.T) {
 		})
 	}
 }
+
+func TestSetLimitsMeasuresAGrownVolume(t *testing.T) {
+	disk := vfstest.NewDisk()
+	disk.SetFree(10 << 20)
+	log := openRetaining(t, disk, func(o *wab.Options) { o.MaxBytes = 0 })
+	for _, free := range []int64{100 << 20, 1 << 20} { // a lower limit would delete retained records
+		disk.SetFree(free)
+		if err := log.SetLimits(0, -1); err != nil {
+			t.Fatal(err)
+		}
+		if got := log.MaxBytes(); got < 79<<20 || got > 81<<20 {
+			t.Errorf("with %d bytes free, the limit is %d, want 80 MiB", free, got)
+		}
+	}
+}

@@ -37,6 +37,22 @@ tests:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 12m
         exp_samples: []
+  - name: an invalid secret, and evicted idempotency keys
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="secret_invalid"}'
+        values: "1x20 stale"
+      - series: 'weir_displaced_writers_total'
+        values: "0+100x20 2000x100"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WeirSecretInvalid", severity="warning"}', value: 1}
+          - {labels: '{alertname="WeirDeduplicationWindowShort", severity="warning"}', value: 1}
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 100m
+        exp_samples: []
   - name: parked records that never become final
     interval: 1m
     input_series:

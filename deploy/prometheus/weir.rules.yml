@@ -45,6 +45,22 @@ groups:
         annotations:
           summary: "a certificate that weir on {{ $labels.instance }} depends on expires soon or has expired"
           description: "New connections fail after it expires. Run weir status for the certificate and the date."
+      - alert: WeirSecretInvalid
+        expr: max without (condition) (weir_condition{condition="secret_invalid"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a secret or certificate file of weir on {{ $labels.instance }} is invalid"
+          description: "A new connection or the next start may fail. Run weir status for the file."
+      - alert: WeirDeduplicationWindowShort
+        expr: increase(weir_displaced_writers_total[1h]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "weir on {{ $labels.instance }} forgets producers or idempotency keys early"
+          description: "A late resend is stored twice. Raise wab.max_writers, and restart weir."
       - alert: WeirSourceTurnsAway
         expr: max without (condition) (max_over_time(weir_condition{condition=~"source_unrouted|source_busy|records_refused"}[5m])) > 0
         for: 30m

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/weir-agent/weir/wab/segfile"
@@ -99,7 +100,8 @@ func (f *Folder) CheckSpace(n int64) error {
 		return fmt.Errorf("wab: free space: %w", err)
 	}
 	if free-n < minFree {
-		return fmt.Errorf("%d more bytes would leave %d bytes free, min_free_bytes is %d", n, free-n, minFree)
+		return fmt.Errorf("%d more bytes would leave %d bytes free, min_free_bytes is %d: %w", n, free-n, minFree,
+			syscall.ENOSPC)
 	}
 	return nil
 }

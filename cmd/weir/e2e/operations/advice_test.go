@@ -234,6 +234,7 @@ var adviceElsewhere = map[string]string{
 	"certificate_expiring": "TestAHubShowsRefusedEdgesAndExpiringCertificates",
 	"key_shared":           "TestAHubReportsMachinesThatShareAKey",
 
+	"secret_invalid":  "TestAnInvalidSecretIsReportedBeforeItIsNeeded",
 	"keys_stuck":      "TestAStuckKeyIsNamedAndContinuesAsAdvised",
 	"field_unmatched": "TestAFieldThatNeverMatchesIsNamed",
 	"source_unrouted": "TestAdviceOnOTLP",

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/weir-agent/weir/internal/units"
@@ -39,4 +40,10 @@ func (d DeadLetters) Describe() string {
 		parts = append(parts, units.Count(parked, "parked record"))
 	}
 	return strings.Join(parts, " and ")
+}
+
+// LacksSegmentSpace reports whether the file system has no room for the shard's next segment. That can happen while
+// more than wab.min_free_bytes is free.
+func (s Shard) LacksSegmentSpace() bool {
+	return slices.ContainsFunc(s.Faults, func(f Fault) bool { return f.Step == "prepare" && f.NoSpace })
 }

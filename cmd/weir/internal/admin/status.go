@@ -19,8 +19,10 @@ type Status struct {
 	NotReady []string `json:"not_ready,omitempty"`
 	// Warnings describes problems that do not affect readiness, and what to do about them.
 	Warnings []string `json:"warnings,omitempty"`
-	Socket   string   `json:"socket"`
-	DataDir  string   `json:"data_dir"`
+	// Hints is like SinkState.Hints, for the daemon as a whole.
+	Hints   []string `json:"hints,omitempty"`
+	Socket  string   `json:"socket"`
+	DataDir string   `json:"data_dir"`
 	// ConfigFile is the absolute path of the configuration file, if there is one. Only the owner gets it.
 	ConfigFile string `json:"config_file,omitempty"`
 	// Sink is the first or only sink.
@@ -234,6 +236,8 @@ type Fault struct {
 	Since time.Time `json:"since"`
 	// MissingKey means that a read fails only for want of a key.
 	MissingKey bool `json:"missing_key,omitempty"`
+	// NoSpace means that the file system, a quota or wab.min_free_bytes leaves no room for the step.
+	NoSpace bool `json:"no_space,omitempty"`
 }
 
 // Drain is the delivery state of one shard.
@@ -424,6 +428,10 @@ type ReloadResult struct {
 	NeedRestart []string `json:"need_restart"`
 	// Deletes describes the retained records that the new settings delete, if there are any.
 	Deletes string `json:"deletes,omitempty"`
+	// Secrets has the keys whose files have a new content since the last reload or the start.
+	Secrets []string `json:"secrets,omitempty"`
+	// InvalidSecrets has a key and an error for each file that cannot be used.
+	InvalidSecrets []string `json:"invalid_secrets,omitempty"`
 }
 
 // Letter is a dead letter as listed on the page. It omits the payload, which only the daemon's user

@@ -50,6 +50,9 @@ func printConditions(out io.Writer, st *admin.Status) {
 }
 
 func printHints(out io.Writer, st *admin.Status) {
+	for _, hint := range st.Hints {
+		fmt.Fprint(out, wrap(hint, "hint: "))
+	}
 	for i := range st.Sinks {
 		for _, hint := range st.Sinks[i].Hints {
 			if len(st.Sinks) > 1 {

@@ -428,8 +428,14 @@ func newReload(s streams) *cobra.Command {
 		}
 		if len(res.Changed) > 0 {
 			fmt.Fprintf(s.out, "changed: %s\n", strings.Join(res.Changed, ", "))
-		} else if len(res.NeedRestart) == 0 {
+		} else if len(res.NeedRestart)+len(res.Secrets) == 0 {
 			fmt.Fprintln(s.out, "nothing to change in the configuration; any failed delivery is retried now")
+		}
+		if len(res.Secrets) > 0 {
+			fmt.Fprintf(s.out, "applied the new secret in: %s\n", strings.Join(res.Secrets, ", "))
+		}
+		for _, problem := range res.InvalidSecrets {
+			fmt.Fprintf(s.err, "warning: %s\n", problem)
 		}
 		if res.Deletes != "" {
 			fmt.Fprintf(s.out, "the change deletes %s\n", res.Deletes)

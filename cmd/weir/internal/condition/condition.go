@@ -78,6 +78,7 @@ var kinds = []kind{
 	{"dead_letters_nearly_full", space},
 	{"damage", loss},
 	{"log_fault", 0},
+	{"secret_invalid", 0},
 	{"reload_failed", 0},
 	{"restart_pending", 0},
 }
@@ -120,6 +121,7 @@ type Facts struct {
 	SendersRefused bool      // lately; the lines of tailed files are retried, not refused
 	ReloadError    string    // why the last reload failed, if it did
 	NeedRestart    []string  // the settings that the last successful reload could not apply
+	InvalidSecrets []string  // their settings, perhaps with an error
 	Sinks          []Sink    // like those of the status
 }
 

@@ -8,6 +8,13 @@ import (
 
 // configuration finds out whether weir runs with other settings than the last reload asked for.
 func (j *judge) configuration() {
+	if len(j.InvalidSecrets) > 0 {
+		j.add(admin.Condition{
+			Name: "secret_invalid", Level: admin.Warn, Fact: "A secret or certificate file is invalid.",
+			Remedy: strings.Join(j.InvalidSecrets, ". ") + ". Correct the file, or a new connection or the next " +
+				"start may fail",
+		})
+	}
 	if j.ReloadError != "" {
 		j.add(admin.Condition{
 			Name: "reload_failed", Level: admin.Warn, Fact: "The last reload failed.",

@@ -21,10 +21,14 @@ func (j *judge) intake() {
 		return
 	}
 	if st.LowSpace {
+		needed := "wab.min_free_bytes"
+		if st.AvailableBytes() >= j.MinFree {
+			needed += " plus the next segment"
+		}
 		j.add(admin.Condition{
 			Name: "disk_full", Level: admin.Bad, Fact: "The file system is full.",
-			Remedy: fmt.Sprintf("It has %s free, less than wab.min_free_bytes. Free some space outside %s; "+
-				"weir recovers automatically", units.RoundSize(st.FreeBytes), st.DataDir),
+			Remedy: fmt.Sprintf("It has %s free, less than %s. Free some space outside %s; "+
+				"weir recovers automatically", units.RoundSize(st.FreeBytes), needed, st.DataDir),
 		})
 	} else if st.Full {
 		j.add(admin.Condition{
@@ -45,10 +49,14 @@ func (j *judge) intake() {
 	}
 	for i := range st.Shards {
 		if sh := &st.Shards[i]; sh.Writable && !sh.Accepting {
+			remedy := "Check the disk"
+			if sh.LacksSegmentSpace() {
+				remedy = "Free some space"
+			}
 			j.add(admin.Condition{
 				Name: "cannot_append", Level: admin.Bad,
 				Fact:   fmt.Sprintf("Shard %d cannot append and is refusing pushes.", sh.Shard),
-				Remedy: "weir retries every second. Check the disk",
+				Remedy: "weir retries every second. " + remedy,
 			})
 		}
 	}

@@ -49,7 +49,7 @@ func (j *judge) storage() {
 func (j *judge) fault(shard int, f admin.Fault) {
 	switch {
 	case f.MissingKey: // the disk is not to blame
-	case f.Step == "prepare" && j.st.LowSpace: // disk_full has the advice
+	case f.Step == "prepare" && (j.st.LowSpace || f.NoSpace): // disk_full or nearly_full has the advice
 	case f.Step == "read": // the drain waits, and so looks healthy
 		j.add(admin.Condition{
 			Name: "read_failing", Level: j.levelSince(f.Since),
@@ -88,7 +88,12 @@ func (j *judge) space() {
 	if st.Full || st.LowSpace {
 		return
 	}
-	if nearlyFull(st.UsedBytes, st.MaxBytes) {
+	if slices.ContainsFunc(st.Shards, admin.Shard.LacksSegmentSpace) {
+		j.add(admin.Condition{
+			Name: "nearly_full", Level: admin.Warn, Fact: "The file system has no room for another segment.",
+			Remedy: "Pushes are refused once the current segment is full. Free some space outside " + st.DataDir,
+		})
+	} else if nearlyFull(st.UsedBytes, st.MaxBytes) {
 		j.add(admin.Condition{
 			Name: "nearly_full", Level: admin.Warn, Fact: "The log is nearly full.",
 			Remedy: j.used() + j.holder() + ". Pushes are refused at the limit. " + moreSpace,

@@ -207,7 +207,8 @@ func (w *WAB) declare(s *setting.Section) {
 		"deduplication. Each uses about 230 bytes of memory. weir also keeps up to this many producer names, "+
 		"each with its text and position.").Between(1, 10_000_000)
 	s.Time("writer_idle_time", &w.WriterIdleTime, def.WriterIdleTime,
-		"Deduplication window: how long weir tracks an unnamed producer or an idempotency key after its last record.").
+		"Deduplication window: how long weir tracks an unnamed producer or an idempotency key after its last record. "+
+			"It shrinks to max_writers divided by the rate of new producers and keys, if that is shorter.").
 		AtLeast(time.Second)
 	s.Time("read_timeout", &w.ReadTimeout, def.ReadTimeout, "How long delivery waits for a segment that cannot be "+
 		"read, or for a missing key, before it continues with later records. The skipped records are delivered "+

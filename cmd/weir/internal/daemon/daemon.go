@@ -28,6 +28,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
+	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/beat"
@@ -108,6 +109,7 @@ type Daemon struct {
 	damage      account.Damage
 	journal     condition.Journal
 	replays     admin.Replays
+	secrets     secretwatch.Watch
 
 	reloads  chan reloadRequest
 	reloaded chan struct{} // capacity 1; wakes tend
@@ -141,6 +143,7 @@ func New(o Options) (*Daemon, error) {
 	if err := d.open(o.Config); err != nil {
 		return nil, errors.Join(err, d.release())
 	}
+	d.secrets.Set(o.Config.SecretFiles())
 	warnOfClosedSocket(&o.Config, o.Log)
 	return d, nil
 }
@@ -420,6 +423,7 @@ func (d *Daemon) startChores(ctx context.Context) (stop func(), done <-chan stru
 		}
 	}
 	wg.Go(func() { d.watch(ctx) })
+	wg.Go(func() { d.secrets.Run(ctx) })
 	for i, v := range d.deliveries {
 		wg.Go(func() { v.keepCensus(ctx) })
 		wg.Go(func() { d.skipOldest(ctx, i) })

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -116,4 +117,11 @@ func isFull(st *admin.Status, frameBytes int64) bool {
 	left := st.MaxBytes - st.UsedBytes
 	refusedForSpace := st.RefusedLately > 0 && left <= min(frameBytes, st.MaxBytes/4)
 	return refusedForSpace || left <= st.MaxBytes/fullShare
+}
+
+// refusesForSegmentSpace reports whether a shard has used up its segment, and the next one does not fit on the disk.
+func refusesForSegmentSpace(st *admin.Status) bool {
+	return slices.ContainsFunc(st.Shards, func(s admin.Shard) bool {
+		return s.LacksSegmentSpace() && (!s.Accepting || st.RefusedLately > 0)
+	})
 }

@@ -1,11 +1,13 @@
 package daemon
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
+	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -55,4 +57,15 @@ func replayHints(running []admin.Replay, sink string) []string {
 	}
 	return []string{"A replay is sending to this endpoint too. If live records are late, interrupt the replay, and " +
 		"continue it with --rate or --request-rate"}
+}
+
+// evictionHints reports a deduplication window that has shrunk. That is no condition, because the window may still be
+// far longer than any sender retries.
+func evictionHints(writers admin.Writers, w *config.WAB) []string {
+	if writers.Displaced == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("The deduplication window has shrunk from %s to the last %d producers or idempotency "+
+		"keys. weir has evicted %d, and would store their resends again. Raise wab.max_writers, and restart weir",
+		units.FormatDuration(w.WriterIdleTime), w.MaxWriters, writers.Displaced)}
 }

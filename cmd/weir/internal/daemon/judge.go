@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
 	"github.com/weir-agent/weir/internal/beat"
 )
 
@@ -20,6 +21,7 @@ func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarant
 	}
 	facts.SendersRefused = d.turnedAway.recent(sendersRefused(st), now) > 0
 	facts.ReloadError, facts.NeedRestart = d.lastReload(owner)
+	facts.InvalidSecrets = describeInvalid(d.secrets.Invalid(), owner)
 	select {
 	case <-d.stopping:
 		facts.Stopping = true
@@ -43,6 +45,18 @@ func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarant
 	if !facts.Stopping { // a daemon that stops closes its log on purpose
 		d.journal.Observe(st.Conditions, now, d.log)
 	}
+}
+
+// describeInvalid names each setting. Only the owner gets the errors, which have paths.
+func describeInvalid(secrets []secretwatch.Invalid, owner bool) (all []string) {
+	for _, s := range secrets {
+		text := s.Key
+		if owner {
+			text += ": " + s.Err.Error()
+		}
+		all = append(all, text)
+	}
+	return all
 }
 
 // sendersRefused returns a number that rises whenever the log refuses a sender.
@@ -81,8 +95,12 @@ const watchInterval = beat.Interval
 
 // watch keeps the log and the trends up to date until ctx is done.
 func (d *Daemon) watch(ctx context.Context) {
+	logged := 0
 	for pause(ctx, beat.Delay(0)) {
-		d.Status(true)
+		hints := d.Status(true).Hints // none ends before a restart
+		for ; logged < len(hints); logged++ {
+			d.unlimited.Warn("a setting may not work as intended", "hint", hints[logged])
+		}
 	}
 }
 

@@ -99,8 +99,10 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 			return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 		}
 	}
+	res.Secrets = d.secrets.Set(plan.Config.SecretFiles())
+	res.InvalidSecrets = describeInvalid(d.secrets.Invalid(), true)
 	d.log.Info("configuration reloaded", "changed", strings.Join(res.Changed, " "), "need_restart",
-		strings.Join(res.NeedRestart, " "))
+		strings.Join(res.NeedRestart, " "), "new_secrets", strings.Join(res.Secrets, " "))
 	return res, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
@@ -115,11 +116,13 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.Writers.MaybeDuplicate += w.UncertainRecords
 	}
 	st.Writers.Known, st.Writers.Displaced = d.wab.Writers()
+	st.Hints = evictionHints(st.Writers, &cfg.WAB)
 	refused := uint64(0)
 	for i := range st.Shards {
 		refused += st.Shards[i].RefusedRecords
 	}
 	st.RefusedLately = d.refused.recent(refused, time.Now())
+	st.LowSpace = st.LowSpace || refusesForSegmentSpace(&st)
 	st.Full = isFull(&st, int64(cfg.Socket.MaxPayloadBytes))
 	d.judge(&st, &cfg, quarantined, owner)
 	return st
@@ -300,7 +303,10 @@ func shardStatus(w wab.Stats) admin.Shard {
 	}
 	for _, f := range w.Faults {
 		_, locked := errors.AsType[*segment.MissingKeyError](f.Err)
-		sh.Faults = append(sh.Faults, admin.Fault{Step: f.Step, Error: f.Err.Error(), Since: f.Since, MissingKey: locked})
+		sh.Faults = append(sh.Faults, admin.Fault{
+			Step: f.Step, Error: f.Err.Error(), Since: f.Since, MissingKey: locked,
+			NoSpace: errors.Is(f.Err, syscall.ENOSPC) || errors.Is(f.Err, syscall.EDQUOT),
+		})
 	}
 	return sh
 }

@@ -320,7 +320,8 @@ async function refresh() {
 	put("about", `${st.version}, up ${time((Date.now() - Date.parse(st.started)) / 1000)}, ${st.data_dir}`);
 	const hints = st.sinks.flatMap(s => (s.hints || []).map(remedy =>
 		({ level: "hint", fact: st.sinks.length > 1 ? `Hint for sink ${s.name}:` : "Hint:", remedy })));
-	const notes = st.conditions.filter(c => !c.headline).concat(hints);
+	const general = (st.hints || []).map(remedy => ({ level: "hint", fact: "Hint:", remedy }));
+	const notes = st.conditions.filter(c => !c.headline).concat(general, hints);
 	$("more").hidden = notes.length === 0;
 	const shown = JSON.stringify(notes);
 	if ($("notes").dataset.shown !== shown) {

@@ -1,0 +1,78 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
+	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/signing"
+)
+
+// SecretFiles returns the secrets and certificates that the sources and sinks reread while weir runs.
+func (c *Config) SecretFiles() (all []secretwatch.Secret) {
+	for i, s := range c.AllSinks() {
+		tokenIsHeader := s.Type == "http" || s.Type == "otlp"
+		all = append(all, secretsOf(c.SinkKeyPrefix(i)+s.Type, s.byType[s.Type].Options.Declare, tokenIsHeader)...)
+	}
+	for i, s := range c.AllSources() {
+		section := "source." + s.Type
+		if i < len(c.Sources) {
+			section = fmt.Sprintf("source[%d].%s", i, s.Type)
+		}
+		all = append(all, secretsOf(section, s.Options().Declare, false)...)
+	}
+	if c.TLS.Listen != "" {
+		all = append(all, secretsOf("listener.tls", c.TLS.Declare, false)...)
+	}
+	return all
+}
+
+// secretsOf goes by the names of the settings, so that it covers a new source or sink too.
+func secretsOf(section string, declare func(*setting.Section), tokenIsHeader bool) (all []secretwatch.Secret) {
+	texts := setting.Texts(declare)
+	for _, key := range slices.Sorted(maps.Keys(texts)) {
+		file := texts[key]
+		s := secretwatch.Secret{Key: section + "." + key, Files: []string{file}}
+		switch {
+		case key == "key_file": // it belongs to cert_file
+			continue
+		case key == "cert_file":
+			s.Files = append(s.Files, texts["key_file"])
+			s.Check = checkTLS(secret.TLS{CertFile: file, KeyFile: texts["key_file"]})
+		case key == "ca_file":
+			s.Check = checkTLS(secret.TLS{CAFile: file})
+		case key == "signing_secret_file":
+			s.Check = func(text string) error {
+				_, err := signing.Parse(text, texts["signing_header"])
+				return err
+			}
+		case strings.HasPrefix(key, "header_files."), key == "token_file" && tokenIsHeader:
+			s.Check = checkHeaderValue
+		case !strings.HasSuffix(key, "_file"), strings.Contains(key, "."): // no file, or an entry of another table
+			continue
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+func checkTLS(files secret.TLS) func(string) error {
+	return func(string) error {
+		_, err := files.Config()
+		return err
+	}
+}
+
+func checkHeaderValue(text string) error {
+	isForbidden := func(r rune) bool { return r <= unicode.MaxASCII && unicode.IsControl(r) && r != '\t' }
+	if strings.ContainsFunc(strings.TrimSpace(text), isForbidden) {
+		return errors.New("contains characters not allowed in a header")
+	}
+	return nil
+}

@@ -1,0 +1,23 @@
+package setting
+
+// Texts returns the strings that are set in a section, unredacted, by their keys within it. An entry of a table has
+// the key TABLE.NAME.
+func Texts(declare func(*Section)) map[string]string {
+	var set Set
+	section := set.Section("", "")
+	declare(section)
+	texts := map[string]string{}
+	for _, k := range section.keys {
+		switch value := k.field.Interface().(type) {
+		case string:
+			if value != "" {
+				texts[k.Name] = value
+			}
+		case map[string]string:
+			for name, text := range value {
+				texts[k.Name+"."+name] = text
+			}
+		}
+	}
+	return texts
+}
