@@ -172,3 +172,25 @@ func TestAReplayNamesTheSegmentsThatAMergeHides(t *testing.T) {
 	s.startMerged("one", "two")
 	s.expect(false, "replay --since all --stdout", "another data directory has its number")
 }
+
+// The drain tells the records of a key apart by their positions, which are equal in the two directories.
+func TestAMergeDuringAnOutageBlocksNoOrderKey(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"default": nil})
+	s.drain = `order_key = "{.order|none}"`
+	s.answer("default", http.StatusServiceUnavailable)
+	for _, name := range []string{"one", "two"} {
+		s.start()
+		s.run("drain pause")
+		s.push("socket", "good", 20, 0)
+		s.stop()
+		s.must(os.Rename(s.path("data"), s.path(name)))
+	}
+	weirtest.CopyPrivate(t, s.path("one"), s.path("two"))
+	s.must(os.Rename(s.path("two"), s.path("data")))
+	s.start()
+	s.expect(false, "drain wait --timeout 1s")
+	s.endOutages()
+	s.run("drain wait --strict --timeout " + patience.String())
+	s.wantNothingOwed()
+}

@@ -32,6 +32,21 @@ func (a *Account) skippedLocked(unreadable []segfile.Damage) (n int64) {
 	return n
 }
 
+// SharesPositions reports whether records of one segment have the positions of other records in the sink's backlog, as
+// after a merge of two data directories.
+func (a *Account) SharesPositions(records []record.Record) bool {
+	s, pos := a.place(records[0].Segment, 0)
+	if s == nil || !s.isForeign(records[0].Segment) {
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	backlog, _ := s.backlogLocked()
+	return slices.ContainsFunc(records, func(r record.Record) bool {
+		return backlog.Has(segfile.Position{Segment: pos.Segment, Index: r.Index})
+	})
+}
+
 // Reclaimed notes that skipped records are with the sinks that take them.
 func (a *Account) Reclaimed(records []record.Record) {
 	all := make([]record.Coordinate, len(records))

@@ -54,6 +54,11 @@ func fingerprint(files []vfs.Entry) uint64 {
 // reclaim delivers the records that were skipped as unreadable and can be read now.
 func (d *Daemon) reclaim(ctx context.Context) {
 	n, err := quarantine.Reclaim(d.data, d.codec, func(shard int, records []record.Record) error {
+		for _, v := range d.deliveries {
+			if err := v.awaitFreePositions(ctx, records); err != nil {
+				return err
+			}
+		}
 		letters := make([]deadletter.Letter, len(records))
 		for i, r := range records {
 			letters[i] = deadletter.Letter{
@@ -74,4 +79,18 @@ func (d *Daemon) reclaim(ctx context.Context) {
 	if err != nil && ctx.Err() == nil {
 		d.log.Warn("some quarantined segments are unreadable; will retry at the next reload or start", "error", err)
 	}
+}
+
+// awaitFreePositions waits until a sink with an order key has finished the records that have the same positions as
+// these. Its drain would take each pair for two copies of one record, and have them wait for each other.
+func (v *delivery) awaitFreePositions(ctx context.Context, records []record.Record) error {
+	v.mu.Lock()
+	keyed := v.order.Keyed()
+	v.mu.Unlock()
+	for keyed && v.account.SharesPositions(records) {
+		if !pause(ctx, retryInterval) {
+			return ctx.Err()
+		}
+	}
+	return nil
 }
