@@ -84,10 +84,13 @@ func (d *Daemon) reclaim(ctx context.Context) {
 // awaitFreePositions waits until a sink with an order key has finished the records that have the same positions as
 // these. Its drain would take each pair for two copies of one record, and have them wait for each other.
 func (v *delivery) awaitFreePositions(ctx context.Context, records []record.Record) error {
-	v.mu.Lock()
-	keyed := v.order.Keyed()
-	v.mu.Unlock()
-	for keyed && v.account.SharesPositions(records) {
+	for v.account.SharesPositions(records) {
+		v.mu.Lock()
+		keyed := v.order.Keyed() // a reload may change it
+		v.mu.Unlock()
+		if !keyed {
+			break
+		}
 		if !pause(ctx, retryInterval) {
 			return ctx.Err()
 		}
