@@ -29,6 +29,8 @@
 //	backup     a cluster's backup of such a queue, with a message in two parts
 //	connected  a cluster's backup of an empty queue with three connectors, one with a password
 //
+// From 9a1eee4b on, each cursor has a lineage.
+//
 // cmd/weir/e2e/durability/testdata/golden has one more directory for each version of a segment.
 //
 // Sockets and lock files are left out. weir.toml and data/source-file.json have placeholders such as @DIR@

@@ -60,7 +60,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"97b3ac6d-pushed", "97b3ac6d-balanced", "97b3ac6d-forwarded", "81a73336-forwarded",
 		"77adef63-plain", "77adef63-encrypted", "77adef63-pushed", "77adef63-balanced", "77adef63-forwarded",
 		"1f0a5c58-plain", "1f0a5c58-encrypted", "1f0a5c58-named", "1f0a5c58-pushed", "1f0a5c58-balanced",
-		"1f0a5c58-forwarded",
+		"1f0a5c58-forwarded", "9a1eee4b-plain", "9a1eee4b-named",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
