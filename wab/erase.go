@@ -15,7 +15,7 @@ const erasePollInterval = 20 * time.Millisecond
 // and returns an error. It never deletes an unconfirmed record, or the quarantine.
 //
 // Unless until is zero, Erase keeps the retained segments that have only records from that time or later. It does
-// not wait for such a segment either, unless its file may have been reused.
+// not wait for the confirmation of such a segment either, unless its file may have been reused.
 func (l *Log) Erase(ctx context.Context, until time.Time) error {
 	l.erasures.Add(1)
 	defer l.erasures.Add(-1)
@@ -41,7 +41,8 @@ func (s *Shard) awaitRetired(ctx context.Context, until time.Time) error {
 			isOld := !s.writable || f.number <= s.preparer.retiredUpTo
 			isBlank := f.index == 0 && f.phase == sealed // sealing has cut off whatever a reused file held
 			isLater := !until.IsZero() && f.pristine && min(f.first, f.last) >= until.UnixNano()
-			return isOld && !isBlank && !isLater
+			isLaterBacklog := isLater && f.recordsFrom(s.cursor.Next) > 0
+			return isOld && !isBlank && !isLaterBacklog
 		})
 		s.mu.Unlock()
 		if !pending && left == nil {

@@ -76,7 +76,11 @@ func TestSetLimits(t *testing.T) {
 func TestSetLimitsMeasuresAGrownVolume(t *testing.T) {
 	disk := vfstest.NewDisk()
 	disk.SetFree(10 << 20)
-	log := openRetaining(t, disk, func(o *wab.Options) { o.MaxBytes = 0 })
+	log, err := wab.Open("", wab.Options{FS: disk, SegmentBytes: 64 << 10, MinFreeBytes: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer closeLog(t, log)
 	for _, free := range []int64{100 << 20, 1 << 20} { // a lower limit would delete retained records
 		disk.SetFree(free)
 		if err := log.SetLimits(0, -1); err != nil {
