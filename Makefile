@@ -1,4 +1,5 @@
-# Start with `make run` and `make test`. `make help` lists the other targets.
+# Start with `make run` and `make test`. `make help` lists the targets whose description follows ###, and
+# `make help-all` also those with ##.
 
 export GO ?= go
 BIN := bin
@@ -17,30 +18,36 @@ lint-%: export GOFLAGS := $(FAST_GOFLAGS)
 BUILD := env GOGC=off GOMEMLIMIT=1GiB $(GO) build -ldflags=-w -o $(BIN)/
 
 ##@ Everyday
-.PHONY: run build test lint release clean help go-version
+.PHONY: run build test lint release clean help help-all go-version
 
-run: go-version ## build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
+run: go-version ### build weir and run it with the default configuration (ARGS="--sink http …" adds flags)
 	@test -x $(BIN)/weir || echo "The first build takes a while: about three minutes on two cores. Later ones take seconds."
 	$(BUILD) ./cmd/weir
 	$(BIN)/weir run $(ARGS)
 
-build: go-version ## build the binaries into bin/
+build: go-version ### build the binaries into bin/
 	$(BUILD) ./cmd/weir ./cmd/weida ./cmd/weir-bench
 
-test: go-version ## test every Go package and the binaries, with nothing but Go (PACKAGES=./wab selects)
-	@$(call short-tests,QUICK_TESTS=1,-exec 'env -u GOGC')
+test: go-version ### test every Go package and the binaries, with nothing but Go (PACKAGES=./wab selects)
+	@rm -rf "$(TEST_RESULTS)"
+	$(if $(PACKAGES),,$(BUILD) ./cmd/weir ./cmd/weida)
+	@$(ISOLATED) $(if $(PACKAGES),,$(WITH_BINARIES)) $(call report,test,--post-run-command '$(TIERS) count') \
+		$(SHORT_TEST) $(MORE_PACKAGES) $(or $(PACKAGES),./...)
 
-lint: lint-go ## lint the Go code, and the new files in other languages
+lint: lint-go ### lint the Go code, and the new files in other languages
 	.ci/lint/run
 
-release: go-version ## build the static binaries, notices, SBOMs and client packages into dist/
+release: go-version ### build the static binaries, notices, SBOMs and client packages into dist/
 	deploy/build.sh linux/amd64 linux/arm64 linux/arm darwin/arm64 edge-amd64 edge-arm64 edge-arm notices sbom
 	deploy/clients.sh
 
-clean: ## remove bin/
+clean: ### remove bin/
 	rm -rf $(BIN)
 
-help: ## list the targets
+help: ### list the main targets
+	@awk -F ':.*### ' '/^[a-z0-9-]+:.*### / { printf "  %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+help-all: ### list all targets
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } \
 		/^[a-z0-9-]+:.*## / { printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 

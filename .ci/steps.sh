@@ -6,27 +6,36 @@ for tool in go python3 make gcc cmake node npm mvn java cargo; do
 	command -v "$tool" >/dev/null || { echo "missing: $tool; install it and run this again" >&2; exit 1; }
 done
 
-times=
-trap 'printf "\n%s%5d s  in all\n" "$times" $SECONDS' EXIT
-step() { # COMMAND...
-	local began=$SECONDS status=0
-	echo "=== $*"
-	"$@" || status=$?
-	times+=$(printf '%5d s  %s' $((SECONDS - began)) "$*")
-	[ $status = 0 ] || times+=" FAILED"
-	times+=$'\n'
-	return $status
-}
-
-# Starts a command that takes the CPU time which the next steps leave while they wait.
+times=$(mktemp)
 log=$(mktemp)
+print_times() {
+	printf '\n%6s %6s  %s\n' wall CPU step
+	awk -F '\t' '{ printf "%4d s %4d s  %s\n", $1, $2 + $3, $4 }' "$times"
+	printf '%4d s %6s  in all\n' $SECONDS ''
+	rm -f "$times" "$log"
+}
+trap print_times EXIT
+
+# The subshell keeps the CPU time of a command in the background out of the measurement.
+step() ( # COMMAND...
+	echo "=== $*"
+	status=0
+	TIMEFORMAT=$'%0R\t%0U\t%0S\t'"$*"
+	{ time {
+		"$@" 2>&3 3>&- || status=$?
+		[ $status = 0 ] || TIMEFORMAT+=" FAILED"
+	}; } 3>&2 2>>"$times"
+	exit $status
+)
+
+# Starts a step that takes the CPU time which the next steps leave while they wait.
 start_behind() { # COMMAND...
 	set -m # gives it a process group
-	"$@" >"$log" 2>&1 </dev/null &
+	step "$@" >"$log" 2>&1 </dev/null &
 	behind=$!
 	set +m
 }
-finish() { # NAME
+finish_behind() {
 	local status=0
 	wait "$behind" || status=$?
 	cat "$log"

@@ -47,3 +47,4 @@ done
 if [ "${CI:-}" = true ] && [ ${#skipped[@]} -gt 0 ]; then
 	exit 1
 fi
+[ ${#skipped[@]} -gt 0 ] || ../.ci/passed clients/check.sh

@@ -38,3 +38,4 @@ grep -q WEIR_DAEMON_UID "$untrusted/error" || { cat "$untrusted/error" >&2; exit
 WEIR_DAEMON_UID=$stranger WEIR_SOCKET=$untrusted/s "$@"
 WEIR_SOCKET=$service/s "$@"
 echo "listener check: ok"
+"$(dirname "$0")/../.ci/passed" clients/foreign.sh

@@ -65,3 +65,4 @@ if [ "${EXPIRED:-}" = 1 ]; then
 	fi
 fi
 echo "TLS: ok"
+"$(dirname "$0")/../.ci/passed" clients/tls.sh

@@ -31,7 +31,7 @@ const testPolled = "WEIR_TEST_POLLED"
 
 // TestAllAgainWithThePoller reruns the other tests with testPolled set.
 func TestAllAgainWithThePoller(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	if os.Getenv(testPolled) != "" {
 		return
 	}

@@ -4,11 +4,15 @@ GUARDED := ./internal/test/compattest $(dir $(wildcard ./cmd/*/internal/*/compat
 GOFUMPT := mvdan.cc/gofumpt@v0.12.0
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 VULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.11.0
+# $(call go-files,TAGS) lists the files of a build with its tests.
+go-files = $(shell $(GO) list -tags $(1) -f '$(foreach kind,Go TestGo XTestGo,{{range .$(kind)Files}}{{$$.ImportPath}}/{{.}} {{end}})' ./...)
+# The packages with files that TEST_TAGS exclude. Only they need a second pass of the linters.
+SECOND_PASS = $(patsubst %/,%,$(sort $(dir $(filter-out $(call go-files,$(TEST_TAGS)),$(call go-files,$(NO_SINKS))))))
 
 ##@ Demonstrations
 .PHONY: demo demo-fleet
 
-demo: build ## push 20,000 records through two SIGKILLs and an outage, and check that none is lost
+demo: build ### push 20,000 records through two SIGKILLs and an outage, and check that none is lost
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir
 
 demo-fleet: build ## send records from three edges to a hub, directly and through a broker, and kill each program
@@ -17,13 +21,13 @@ demo-fleet: build ## send records from three edges to a hub, directly and throug
 ##@ Generated files
 .PHONY: docs snapshots
 
-docs: ## regenerate the reference pages from the code
+docs: ### regenerate the reference pages from the code
 	$(GO) test -vet=off -count=1 ./weida -run AliasesList -args -update-names
 	$(GO) run ./cmd/weir/internal/docgen -docs docs/reference
 	$(GO) run ./cmd/weida broker config reference >docs/weida/broker-configuration.md
 	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida/commands.md
 
-snapshots: ## record additions to the API, commands, settings, routes, JSON and metrics (docs/reference/compatibility.md)
+snapshots: ### record additions to the API, commands, settings, routes, JSON and metrics (docs/reference/compatibility.md)
 	SNAPSHOTS=record $(GO) test -vet=off -count=1 $(GUARDED)
 	SNAPSHOTS=record $(GO) test -vet=off -count=1 -tags cluster $(filter ./cmd/weida/%,$(GUARDED))
 
@@ -31,19 +35,17 @@ snapshots: ## record additions to the API, commands, settings, routes, JSON and 
 .PHONY: lint-go lint-macos lint-platforms lint-test vulnerabilities
 
 lint-go lint-macos lint-platforms: export GOGC = 400
-lint-go: ## check the Go code: formatting, layers, vet and staticcheck
+lint-go: ## check the Go code: formatting, vet and staticcheck
 	@bad=$$(git ls-files -co --exclude-standard '*.go' | xargs $(GO) run $(GOFUMPT) -l); \
 		if [ -n "$$bad" ]; then echo "not formatted (run: go run $(GOFUMPT) -w .):"; echo "$$bad"; exit 1; fi
 	@for tag in $$(git grep -h --untracked '^//go:build ' '*.go' | cut -d' ' -f2- | tr -cs a-z0-9 '\n' | sort -u); do \
 		case ,$(TEST_TAGS),$(NO_SINKS),nostamp,purego,amd64,linux,darwin,windows,unix, in *,$$tag,*) ;; \
 		*) echo "no target lints or tests the build tag $$tag: add it to mk/tests.mk"; exit 1;; esac; done
-	$(GO) vet ./...
 	$(GO) vet -tags purego ./internal/storage/batchhash
 	$(GO) vet -tags $(TEST_TAGS) ./...
-	$(GO) vet -tags $(NO_SINKS) ./sinks/... ./cmd/weir/...
+	$(GO) vet -tags $(NO_SINKS) $(SECOND_PASS)
 	$(GO) run $(STATICCHECK) -tags $(TEST_TAGS) ./...
-	$(GO) run $(STATICCHECK) -tags $(NO_SINKS) -tests=false -checks inherit,-U1000 ./sinks/... ./cmd/...
-	$(TEST) ./internal/test/layers
+	$(GO) run $(STATICCHECK) -tags $(NO_SINKS) -checks inherit,-U1000 $(SECOND_PASS)
 	@$(MAKE) --no-print-directory lint-macos
 
 lint-macos: ## type-check every package and test for macOS
@@ -76,5 +78,5 @@ deb: go-version ## build Debian packages for amd64 and arm64 into dist/
 package-check: ## check that the release is reproducible, and that the package installs, starts and uninstalls cleanly
 	deploy/check.sh
 
-prerelease: ## run all that CI leaves out, before a version is finished (Debian, as root)
+prerelease: ### run all that CI leaves out, before a version is finished (Debian, as root)
 	.ci/prerelease

@@ -3,6 +3,7 @@ TEST_TAGS := cluster,faults,servers,long,browser
 RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d 77adef63 1f0a5c58
 NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
 SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
+NO_CLUSTER_TAGS := $(TEST_TAGS:cluster,%=%)
 # These tests run daemons in parallel, so the heavier targets take one package at a time, with -p 1.
 WEIR_E2E := ./cmd/weir/e2e/...
 WEIDA_E2E := ./cmd/weida/e2e/...
@@ -10,7 +11,8 @@ RECEIVERS := ./sinks/httpsink/receivertest
 SENDERS := ./sources/httpsource/sendertest
 # The race detector is ten times slower, so it runs where goroutines share state.
 RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
-	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/... ./cmd/weida/internal/...
+	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/...
+CLUSTER := ./weida/cluster/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.
 ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft ./weida/zmq ./sinks/weidasink \
@@ -19,32 +21,48 @@ ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft ./weida/zm
 TEST_FLAGS := -vet=off -shuffle=on -timeout 60m
 # The compiler and the linker spend less time on garbage; the tests collect it as usual.
 TEST := env GOGC=400 $(GO) test -exec 'env -u GOGC' $(TEST_FLAGS)
-# $(call short-tests,VARIABLES,FLAGS) runs go test -short. Without PACKAGES, the tests share the binaries in bin/.
-short-tests = $(if $(PACKAGES),,$(BUILD) ./cmd/weir ./cmd/weida && PREBUILT='cmd/weir cmd/weida') \
-	GOGC=400 $(1) $(GO) run ./internal/test/cmd/testrun \
-	$(GO) test -json $(TEST_FLAGS) -short -parallel 4 $(2) $(or $(PACKAGES),./...)
+SHORT_TEST := $(TEST) -json -short -parallel 4
+# Many tests wait for a disk or a timer, so a small machine runs more packages than it has cores.
+MORE_PACKAGES = $(if $(filter 1 2 3,$(shell getconf _NPROCESSORS_ONLN 2>/dev/null)),-p 4)
+# This tells the tests that make has just built these programs into bin/.
+WITH_BINARIES := PREBUILT='cmd/weir cmd/weida'
+# weir refuses a directory that other users can write to, and a socket needs a short path. The settings of your own
+# daemons must not reach those of the tests.
+TEST_UMASK ?= go-w
+WITHOUT_SETTINGS = $(foreach name,$(filter WEIR_% WEIDA_%,$(.VARIABLES)),-u $(name))
+ISOLATED = umask $(TEST_UMASK) && env $(WITHOUT_SETTINGS) TMPDIR=/tmp
+# The targets of CI save their results here, so that later ones know what is left to run. make test starts afresh.
+export TEST_RESULTS := $(CURDIR)/$(BIN)/_test/results
+# $(call report,NAME,FLAGS) COMMAND runs a command that prints the events of go test -json, and saves them.
+report = $(GO) tool gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped \
+	--jsonfile "$(TEST_RESULTS)/$(1).json" $(2) --raw-command --
+TIERS := $(GO) run ./internal/test/cmd/tiers
+PROMISES := -table docs/development/testing.md
 export GORACE ?= atexit_sleep_ms=0
 # A broker that is starved of CPU for seconds is presumed dead, so tests beside it yield to it.
 BEHIND := nice -n 19
 # $(call except,PACKAGES) lists all other packages.
 except = $(filter-out $(shell $(GO) list $(1)),$(shell $(GO) list ./...))
-# The packages whose tests do more without -short. make test-extended runs the others whole.
+# The packages whose tests do more without -short. make test runs the others whole.
 TIERED = $(basename $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | awk '$$1 ~ /\.test$$/ && /testtier/ { print $$1 }'))
 # $(call tagged,PACKAGE) leaves out the tests that need no build tag, which make test-full runs.
 tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -sd'|' -))$$" $(1)
 
 ##@ More tests
 .PHONY: test-short test-all test-others test-full test-packages test-weida test-race test-cluster test-32bit \
-	test-wine test-vectors test-extended test-macos clients
+	test-wine test-vectors test-extended test-macos test-drain test-race-build clients
 
 test-short: go-version ## run the quick tests, without the end-to-end tests
 	$(GO) test -short $(call except,$(WEIR_E2E) $(WEIDA_E2E))
 
-test-extended: go-version ## run make test with every test of the binaries, and with more repetitions
-	@$(call short-tests,,-exec 'env -u GOGC')
+test-extended: test ## run make test, and then the tests that it leaves to CI
+	@$(ISOLATED) $(if $(PACKAGES),,$(WITH_BINARIES)) $(call report,extended) $(TIERS) run $(SHORT_TEST)
+
+test-drain: ## run the drain's tests and simulations at full size
+	@$(call report,drain) $(TEST) -json ./drain/...
 
 test-macos: go-version ## run the code that a Mac runs, on Linux, in the packages that differ (PACKAGES=./... adds all)
-	QUICK_TESTS=1 $(GO) run ./internal/test/cmd/macos $(TEST) -short -parallel 4 $(or $(PACKAGES),./cmd/weir/e2e/commands)
+	$(GO) run ./internal/test/cmd/macos $(TEST) -short -parallel 4 $(or $(PACKAGES),./cmd/weir/e2e/commands)
 
 test-all: test-extended ## run test-extended, test-full, test-race, test-cluster, test-wine and clients
 	@$(MAKE) --no-print-directory test-others
@@ -61,12 +79,17 @@ test-packages: go-version
 test-weida:
 	$(TEST) -tags browser -p 1 $(WEIDA_E2E)
 
+test-race test-race-build test-cluster test-brokers test-servers: export CGO_ENABLED = 1
 test-race: ## run the quick tests of the concurrent packages under the race detector
-	$(TEST) -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
-	$(TEST) -race -short -cpu 1 $(ONE_THREAD)
+	@$(call report,race) $(TEST) -json -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
+	@$(call report,race-one-thread) $(TEST) -json -race -short -cpu 1 $(ONE_THREAD)
 
 test-cluster: ## test the cluster code under the race detector
-	$(TEST) -race -tags cluster ./weida/cluster/... ./cmd/weida/internal/...
+	@$(call report,cluster) $(TEST) -json -race -tags cluster $(CLUSTER)
+
+test-race-build: # compile what test-race and test-cluster run
+	GOGC=400 $(GO) list -race -test -export $(RACY) >/dev/null
+	GOGC=400 $(GO) list -race -test -export -tags cluster $(CLUSTER) >/dev/null
 
 # The FUSE library has no 32-bit build, which leaves out disktest.
 test-32bit: export CGO_ENABLED = 0
@@ -84,12 +107,12 @@ test-vectors:
 		elif [ "$$CI" = true ]; then echo "missing: python3" >&2; exit 1; \
 		else echo "skipped: checking the conformance vectors against their generator needs python3"; fi
 
-clients: build ## build and test the clients whose toolchains are installed
+clients: build ### build and test the clients whose toolchains are installed
 	clients/check.sh
 
 ##@ Tests with real servers (Debian, as root)
 .PHONY: test-system test-brokers test-servers test-smoke test-releases test-differential sinks-servers \
-	receivers-servers sources-programs faults-tools
+	receivers-servers sources-programs faults-tools test-owed-weir test-owed-weida test-owed test-promises
 
 test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
 	@CI=true $(MAKE) --no-print-directory -k test-brokers test-servers
@@ -102,23 +125,35 @@ test-servers:
 	$(TEST) -count=1 -race -parallel 4 $(RECEIVERS) $(SENDERS) $(SERVER_SINKS)
 	$(TEST) -count=1 -race -parallel 4 -tags servers $(call tagged,./weida/zmq)
 
-# The other targets select no test by its name, so make prerelease still runs one that is renamed.
-test-smoke: sinks-servers sources-programs faults-tools ## run a sample of test-full and test-system: crashes, each real server, the image, the guides, the API and the drain
-	CI=true FAULTS=10 $(TEST) -parallel 4 -tags faults,servers -p 1 $(addprefix ./cmd/weir/e2e/,destinations durability manual) \
-		-run '^Test(LedgerOf|PowerCut|KilledAtRandomMoments|DocumentsWork)'
-	CI=true $(TEST) -parallel 4 -tags cluster,servers -p 1 $(addprefix ./cmd/weida/e2e/,cluster connectors) \
-		-run '^Test(Cluster|ConnectorsWithServers)$$/trials'
-	CI=true $(TEST) -parallel 3 ./cmd/weida/e2e/broker -run '^TestConsumerBehaviour$$'
-	CI=true $(TEST) -parallel 4 -tags servers ./cmd/weir/e2e/containers
-	CI=true $(TEST) -parallel 4 -tags servers ./weida/zmq -run '^TestLibzmq'
-	$(TEST) ./internal/test/compattest ./drain
-	$(MAKE) --no-print-directory simulate crash HISTORIES=200 PACKING=plain CRASH_POINTS=2000 ARGS=-short
+# $(call owed,FLAGS,TAGS) runs the tests that CI owes, except those that have passed since the last make test. A second
+# run needs the results of the first, so the file's name has the shell's process id.
+owed = CI=true $(WITH_BINARIES) $(call report,$@-$$$$) $(TIERS) $(PROMISES) $(1) run $(SHORT_TEST) -tags $(2)
 
-test-releases: build test-differential ## run test-differential, and each release's examples against this build (as root)
-	internal/test/released/examples.py $(RELEASES)
+test-owed-weir: build ## run the part of test-owed that is in cmd/weir/e2e
+	@$(call owed,-packages ^cmd/weir/e2e/,$(TEST_TAGS))
+
+# With the tag cluster, a package tests weida-cluster in place of weida.
+test-owed-weida: build ## run the part of test-owed that is in cmd/weida/e2e
+	@$(call owed,-packages '^cmd/weida/e2e/(cluster|connectors)',$(TEST_TAGS))
+	@$(call owed,-packages ^cmd/weida/e2e/,$(NO_CLUSTER_TAGS))
+
+test-owed: build ## run the tests that make test has left to CI, and those in the table of promises that have not passed
+	@$(call owed,-p 3,$(TEST_TAGS))
+
+test-promises: ## fail unless each test in the table of promises has passed since the last make test
+	@$(TIERS) $(PROMISES) check
+
+test-smoke: sinks-servers sources-programs faults-tools ## run make test, and a short form of the other Go tests in the table of promises
+	.ci/install tools
+	@$(MAKE) --no-print-directory test test-drain test-owed-weir test-owed-weida test-owed
+
+test-releases: build test-differential ## run test-differential, and each release's examples against this build (SHORT=1: the first and the last)
+	internal/test/released/examples.py $(if $(SHORT),$(firstword $(RELEASES)) $(lastword $(RELEASES)),$(RELEASES))
+	@.ci/passed internal/test/released/examples.py
 
 test-differential: sinks-servers receivers-servers ## compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
-	CI=true $(TEST) -count=1 -parallel 4 -tags faults,servers ./cmd/weir/e2e/destinations -run '^TestReleasesDeliverTheSame$$' \
+	@CI=true $(call report,differential) $(TEST) -json -count=1 -parallel 4 -tags faults,servers \
+		./cmd/weir/e2e/destinations -run '^TestReleasesDeliverTheSame$$' \
 		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)'
 
 sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)

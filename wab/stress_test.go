@@ -151,7 +151,7 @@ func TestDrainedLogFreesAFullDisk(t *testing.T) {
 // TestProducersWhileFaultsFire runs producers of both tiers, a drain, an extra reader and power-cut
 // checks, while operations fail or stall. It closes the log during the last pushes.
 func TestProducersWhileFaultsFire(t *testing.T) {
-	for seed := range uint64(testtier.Fewer(3, 6)) {
+	for seed := range uint64(testtier.Size(3, 6)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			disk := vfstest.NewDisk()
 			inj := vfstest.NewInjector(disk)

@@ -301,7 +301,7 @@ func testSlowSubscriberMessageLimit(t *testing.T, rig *rig) {
 }
 
 func TestStreamedPublish(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	overEach(t, testStreamedPublish)
 }
 

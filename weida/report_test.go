@@ -67,7 +67,7 @@ func TestReportOnAPush(t *testing.T) {
 // A drain waits for finished reports, however much of them has been written: over QUIC until the
 // peer's transport has them, and on local links until they are read.
 func TestDrainWaitsForReports(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	for name, finish := range map[string]func(*Reporter){
 		"reported":               func(r *Reporter) { r.Report(LevelProcessed, 4) },
 		"nothing to be reported": func(*Reporter) {},

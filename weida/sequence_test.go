@@ -418,7 +418,7 @@ func TestBurstsKeepTheirOrder(t *testing.T) {
 // A subscriber that cannot keep up receives the surviving messages in order. With sequence numbers,
 // it also learns how many it missed.
 func TestFloodKeepsItsOrder(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	overEach(t, func(t *testing.T, r *rig) {
 		const n = 10000
 		s := r.server(Options{})
@@ -586,7 +586,7 @@ func TestQueueHandlerIsSequential(t *testing.T) {
 
 // A transfer waits only briefly for a predecessor that never arrives.
 func TestMissingPredecessorTimesOut(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	overEach(t, func(t *testing.T, r *rig) {
 		s := r.server(ordering(wire.OrderReassemble))
 		pull := must1(s.Puller("/p"))(t)

@@ -1,12 +1,11 @@
 #!/usr/bin/env bash
 # needs: go
-# Tests the Go client: unit tests, then the conformance vectors through a real socket.
+# Tests the Go client with the conformance vectors, through a real socket. make test runs its unit tests.
 set -euo pipefail
 cd "$(dirname "$0")"
 export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
 tmp=$(mktemp -d)
 trap 'rm -rf "$tmp"' EXIT
-go test ./...
 go build -o "$tmp/lines" ./internal/lines
 echo "conformance vectors, Go client (decoding requests and encoding replies are skipped):"
 if [ -n "${WEIR_CONFORMANCE:-}" ]; then

@@ -28,11 +28,16 @@ else
 fi
 echo "weida vectors, Python:"
 "${conformance[@]}" run -weida -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
-.venv/bin/python -m pytest "$@"
-go test -vet=off -count=1 -run '^TestPython$' ../../weida/interop -args -python "$PWD/.venv/bin/python"
+.venv/bin/python -m pytest --junit-xml .venv/results.xml "$@"
+queue_test='<testcase classname="tests.test_queues"[^>]*>'
+if grep -q "$queue_test" .venv/results.xml && ! grep -q "$queue_test<skipped" .venv/results.xml; then
+	../../.ci/passed clients/python-weida/tests/test_queues.py
+fi
+go tool gotestsum --jsonfile "${TEST_RESULTS:+$TEST_RESULTS/python.json}" -- \
+	-vet=off -count=1 -run '^TestPython$' ../../weida/interop -args -python "$PWD/.venv/bin/python"
 consume() { # STYLE SETUPS
-	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run "^TestConsumerBehaviour\$/$2" ../../cmd/weida/e2e/broker \
-		-args "$PWD/.venv/bin/python" "$PWD/tests/consumer.py" "$1"
+	WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 4 ${SHORT:+-short} -run "^TestConsumerBehaviour\$/$2" \
+		../../cmd/weida/e2e/broker -args "$PWD/.venv/bin/python" "$PWD/tests/consumer.py" "$1"
 }
 consume blocking '(one_broker|cluster)'
 consume asyncio one_broker # the blocking consumer has run the same code on a cluster

@@ -18,5 +18,5 @@ echo "weida vectors, TypeScript:"
 "${conformance[@]}" run -weida -- node "$PWD/build/test/codec-lines.js"
 # This fails if the pattern matches no file.
 node --test build/test/*.test.js
-WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 3 -run '^TestConsumerBehaviour$' ../../cmd/weida/e2e/broker \
-	-args node "$PWD/build/test/consumer.js"
+WEIDA_BINARY="$WEIDA_BIN" go test -vet=off -count=1 -parallel 4 ${SHORT:+-short} -run '^TestConsumerBehaviour$' \
+	../../cmd/weida/e2e/broker -args node "$PWD/build/test/consumer.js"

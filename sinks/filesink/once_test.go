@@ -45,7 +45,7 @@ func linesOn(t *testing.T, disk *vfstest.Disk) map[string]int {
 // Each life resends from a cursor that lags, in other batches, and ends at a random operation.
 func TestEachRecordIsWrittenOnceAcrossCrashes(t *testing.T) {
 	const records = 80
-	for seed := range uint64(testtier.Size(testtier.Fewer(50, 100), 1000)) {
+	for seed := range uint64(testtier.Size(100, 1000)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		disk, failing := vfstest.NewDisk(), seed%5 == 4
 		for cursor := 0; cursor < records; {

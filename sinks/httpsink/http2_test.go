@@ -144,7 +144,7 @@ func TestGoAwayLosesNoRequest(t *testing.T) {
 // The server closes under load and a new one takes over its address. Every record reported as
 // delivered must have arrived.
 func TestServerRestartsUnderLoad(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	var mu sync.Mutex
 	got := map[string]bool{} // keys

@@ -102,7 +102,7 @@ const ok = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
 // Bad credentials, a wrong address or a failing load balancer never cause a Reject.
 func TestEndpointFaultsRejectNothing(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	for _, status := range []int{401, 402, 403, 404, 405, 407, 410} {
 		e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) { w.WriteHeader(status) })
@@ -122,7 +122,7 @@ func TestEndpointFaultsRejectNothing(t *testing.T) {
 
 // A failure in the middle of a request or response results in Retry.
 func TestBrokenExchangesAreRetried(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	large := strings.Repeat("x", 2<<20)
 	for name, script := range map[string]func(p *peer){
@@ -289,7 +289,7 @@ func TestLostRequestIsResentInFull(t *testing.T) {
 
 // Every phase of a request has a timeout.
 func TestEachPhaseHasADeadline(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	hang := func(p *peer) { _, _ = io.Copy(io.Discard, p.in) }
 	large := strings.Repeat("x", 8<<20)
@@ -378,7 +378,7 @@ func endless(p *peer, status int) {
 
 // Both cancellation and Close interrupt Deliver in every phase of a request.
 func TestCancelInterruptsEveryPhase(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	for name, script := range map[string]func(p *peer, reached func()){
 		"unanswered":    func(p *peer, reached func()) { _, _, _ = p.request(); reached() },

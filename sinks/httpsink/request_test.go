@@ -18,7 +18,7 @@ import (
 // A rolling restart behind a proxy does not fail the attempt, and each retry is identical to the
 // original request.
 func TestRetriesWithinAnAttempt(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	abort := func(http.ResponseWriter) { panic(http.ErrAbortHandler) }
 	status := func(code int, header ...string) func(http.ResponseWriter) {

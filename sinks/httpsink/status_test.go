@@ -29,7 +29,7 @@ func wantVerdict(status int) sinks.Verdict {
 }
 
 func TestEveryStatus(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	next := 200
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, _ *request) {

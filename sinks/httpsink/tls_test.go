@@ -213,7 +213,7 @@ func TestTokenFromTheEnvironment(t *testing.T) {
 }
 
 func TestSecretsStayOutOfReasons(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, r *request) {
 		http.Error(w, r.path+" "+r.header.Get("Authorization")+" "+r.header.Get("X-Api-Key"), http.StatusBadRequest)
 	})
@@ -259,7 +259,7 @@ func TestSecretsStayOutOfReasons(t *testing.T) {
 // still receive it, because it sends a TLS close_notify before closing the socket. Such a response
 // must not count as delivery.
 func TestResponseAfterCancelIsIgnored(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	for range 8 { // in parallel, for more varied scheduling
 		t.Run("", func(t *testing.T) {
 			t.Parallel()

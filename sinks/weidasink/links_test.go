@@ -161,7 +161,7 @@ func TestStallIsLogged(t *testing.T) {
 // Over any link, from weir's log through a broker to a consumer, every acked record is processed, none is a
 // dead letter, and little is resent.
 func TestDrawnLinks(t *testing.T) {
-	for seed := range uint64(testtier.Fewer(2, *links)) {
+	for seed := range uint64(testtier.Size(2, *links)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { drawnLink(t, seed) }) })
 	}
 }

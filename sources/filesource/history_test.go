@@ -480,7 +480,7 @@ func hasBirthTimes(t *testing.T, dir string) bool {
 func TestHistories(t *testing.T) {
 	t.Run("container", testContainerHistories)
 	var stored, lost, again, rotations, losses, rereads int
-	count := cmp.Or(*histories, testtier.Size(testtier.Fewer(12, 25), 200))
+	count := cmp.Or(*histories, testtier.Size(12, 200))
 	seeds := []uint64{3, 48, 59, 83, 92, 96, 112, 117, 355, 701, 2118, 2531, 3069, 3331, 10194, 22002} // these have failed
 	for i := range uint64(count) {
 		seeds = append(seeds, *firstSeed+i)

@@ -228,7 +228,7 @@ func TestNoLineIsLostUnderRandomRotation(t *testing.T) {
 // its names.
 func TestNothingIsMissedWhileFilesAreRenamed(t *testing.T) {
 	const files = 100
-	for round := range testtier.Size(testtier.Fewer(1, 2), 10) {
+	for round := range testtier.Size(1, 10) {
 		r := newRig(t, Options{Paths: []string{"app.log"}})
 		r.write("app.log", "")
 		earlier := time.Now().Add(-time.Minute)

@@ -93,7 +93,7 @@ func testContainerHistories(t *testing.T) {
 		t.Skip("a record's pauses need the history's clock")
 	}
 	records, rotations := 0, 0
-	count := cmp.Or(*histories, testtier.Size(testtier.Fewer(12, 25), 200))
+	count := cmp.Or(*histories, testtier.Size(12, 200))
 	seeds := []uint64{64, 84, 543, 733} // these have failed
 	for i := range uint64(count) {
 		seeds = append(seeds, *firstSeed+i)

@@ -147,7 +147,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 }
 
 func TestSlowRequestTimesOut(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	e := start(t, Options{Timeout: 2 * time.Second}) // also limits reading the header and writing the 408
 	conn, err := net.Dial("tcp", e.src.Addr().String())

@@ -63,7 +63,7 @@ func TestAnApplicationsOwnPathsAreWrites(t *testing.T) {
 }
 
 func TestBodiesAreBoundedAndWhole(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	const remove = `{"delete":{"_id":"1"}}` + "\n"
 	many := gzipped(t, strings.Repeat(remove, maxBulkActions+1))
 	for _, tc := range []struct {

@@ -216,7 +216,7 @@ func TestFilesAreReloaded(t *testing.T) {
 
 // Peers that never finish their handshake do not lock out other peers.
 func TestConnectionsAreBounded(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	ca := newAuthority(t)
 	server := ca.Issue("weir")
 	r := start(t, tlssource.Options{

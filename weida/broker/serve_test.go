@@ -495,7 +495,7 @@ func TestWriterPerConsumer(t *testing.T) {
 }
 
 func TestDeadLetterQueue(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
 		{Path: "/q", Config: broker.Config{MaxAttempts: 2}, DeadLetter: "/dead"},
 		{Path: "/dead", Config: broker.Config{Bytes: 2 * (broker.MessageCharge + 10)}},
@@ -537,7 +537,7 @@ func TestDeadLetterQueue(t *testing.T) {
 
 // A message too large for the dead-letter queue does not block other dead letters.
 func TestDeadLetterThatNeverFits(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{
 		{Path: "/q", Config: broker.Config{MaxAttempts: 1}, DeadLetter: "/dead"},
 		{Path: "/dead", Config: broker.Config{Bytes: broker.MessageCharge + 10}},

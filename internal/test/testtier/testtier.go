@@ -1,40 +1,63 @@
-// Package testtier keeps slow tests out of go test -short, and out of make test. docs/development/testing.md describes the tiers.
+// Package testtier marks the tests that make test leaves to a later tier. See docs/development/testing.md, "Where a
+// new test goes".
+//
+// The marks act only under -short, and never skip a test whose whole name is in -run. That is how CI runs the short
+// form of a marked test.
 package testtier
 
 import (
+	"flag"
+	"regexp"
 	"runtime/debug"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 )
 
-// LeftOut is the reason that a skipped test gives if it runs without -short.
-const LeftOut = "left out by -short"
+// The reasons that skipped tests give.
+const (
+	LeftToCI         = "left to CI by -short"
+	LeftToPrerelease = "left to make prerelease by -short"
+)
 
-// Binaries marks a test that needs an ordinary build of this module. make test-race skips it, because the race
-// detector cannot see into another process. make test skips it unless it is marked with [Smoke].
-func Binaries(t testing.TB) {
-	t.Helper()
-	if Race() {
-		Full(t)
-	}
-	if !isSmoke(t) {
-		Extended(t)
-	}
-}
+// smokeTests has the names of the top-level tests that have called Smoke.
+var smokeTests sync.Map
 
-// Full skips a test under -short. It marks tests that take long or need a program other than go.
-func Full(t testing.TB) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip(LeftOut)
-	}
-}
-
-// Slow is like Full, but keeps the test under the race detector, which only runs with -short.
-func Slow(t testing.TB) {
+// Extended leaves a test to CI, which includes the race detector. It marks a test that takes seconds.
+func Extended(t testing.TB) {
 	t.Helper()
 	if !Race() {
-		Full(t)
+		leaveOut(t, LeftToCI)
+	}
+}
+
+// Full leaves a test to make prerelease, unless the table of promises names it. It marks a test that takes long or
+// needs a program other than go.
+func Full(t testing.TB) {
+	t.Helper()
+	leaveOut(t, LeftToPrerelease)
+}
+
+// Smoke keeps a top-level test in make test although it runs one of our binaries.
+func Smoke(t testing.TB) { smokeTests.Store(t.Name(), true) }
+
+// Size returns short under -short, and full otherwise. It must not be called before the flags are
+// parsed.
+func Size[T any](short, full T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
+// Binaries is for the harnesses that build this module. It leaves a test to CI unless the test is marked with
+// [Smoke]. The race detector cannot see into another process, so it gets no such test.
+func Binaries(t testing.TB) {
+	t.Helper()
+	_, isSmoke := smokeTests.Load(topLevelName(t))
+	if Race() || !isSmoke {
+		leaveOut(t, LeftToCI)
 	}
 }
 
@@ -44,11 +67,20 @@ func Race() bool {
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// Size returns short under -short, and full otherwise. It must not be called before the flags are
-// parsed.
-func Size[T any](short, full T) T {
-	if testing.Short() {
-		return short
+func leaveOut(t testing.TB, reason string) {
+	t.Helper()
+	if testing.Short() && !isAskedFor(t) {
+		t.Skip(reason)
 	}
-	return full
+}
+
+func isAskedFor(t testing.TB) bool {
+	pattern := flag.Lookup("test.run").Value.String()
+	words := regexp.MustCompile(`\w+`).FindAllString(pattern, -1)
+	return slices.Contains(words, topLevelName(t))
+}
+
+func topLevelName(t testing.TB) string {
+	name, _, _ := strings.Cut(t.Name(), "/")
+	return name
 }

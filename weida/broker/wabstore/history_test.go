@@ -35,7 +35,7 @@ var (
 func TestHistories(t *testing.T) {
 	n := *histories
 	if n == 0 {
-		n = testtier.Size(testtier.Fewer(2, 3), 12)
+		n = testtier.Size(3, 12)
 	}
 	for i := range uint64(n) {
 		seed := *firstSeed + i

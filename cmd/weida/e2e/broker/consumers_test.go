@@ -4,6 +4,7 @@ package broker
 
 import (
 	"flag"
+	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -44,7 +45,14 @@ func TestConsumerBehaviour(t *testing.T) {
 		}
 	}
 	run("one broker", 1, consumerScenarios())
-	run("cluster", 3, consumerScenarios())
+	// A cluster takes seconds to start. For the other clients, the short form keeps the scenarios with a failover.
+	onCluster := consumerScenarios()
+	if testing.Short() && flag.NArg() > 0 {
+		maps.DeleteFunc(onCluster, func(name string, _ func(*consumerRig)) bool {
+			return !strings.Contains(name, "restart")
+		})
+	}
+	run("cluster", 3, onCluster)
 	run("cluster", 3, clusterScenarios())
 }
 

@@ -332,7 +332,9 @@ func TestConnectorsWithServers(t *testing.T) {
 			})
 		}
 	})
-	t.Run("cluster", func(t *testing.T) { testClusterConnectors(t, creds, remotes, servers) })
+	if !testing.Short() { // it restarts every server, which takes minutes
+		t.Run("cluster", func(t *testing.T) { testClusterConnectors(t, creds, remotes, servers) })
+	}
 }
 
 // Messages flow from one queue through another system into a second queue, while first that system

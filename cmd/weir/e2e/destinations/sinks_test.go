@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
@@ -57,6 +58,7 @@ func sinkLedger(t *testing.T, e engine) {
 	file := filepath.Join(t.TempDir(), "weir.toml")
 	a := &weirtest.Feeder{Mix: ledger.Mix{Text: !e.binary, Largest: 64 << 10, LargeOneIn: 50}}
 	rounds := cmp.Or(e.rounds, sinkRounds)
+	rounds = testtier.Size(rounds/2, rounds)
 	layouts := weirtest.NewLayouts(t, rounds)
 	for round := range rounds {
 		weirtest.WriteFile(t, file, layouts.Section(round)+weirtest.SinkDrain+e.config)

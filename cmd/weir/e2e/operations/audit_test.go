@@ -323,7 +323,7 @@ var mishaps = map[string]func(k *bookkeeper, sink string){
 // fate of each record, and the status is green exactly if nothing is open or unacknowledged.
 func TestBalanceHistories(t *testing.T) {
 	testtier.Full(t)
-	for seed := *firstSeed; seed < *firstSeed+uint64(*histories); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+historyCount(); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			sinks := []map[string][]string{{"default": nil}, {"a": nil, "b": {"http"}}}[seed%2]

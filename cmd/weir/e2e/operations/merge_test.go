@@ -71,7 +71,7 @@ func (s *site) wantNothingOwed() {
 }
 
 func TestHistoriesOfMergesAndRestores(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+uint64(*histories); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+historyCount(); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			random := rand.New(rand.NewPCG(seed, 7))

@@ -19,9 +19,11 @@ import (
 )
 
 var (
-	histories = flag.Int("histories", 6, "how many histories of an operator to try")
+	histories = flag.Int("histories", 0, "how many histories of an operator to try; default 6, or 3 with -short")
 	firstSeed = flag.Uint64("seed", 1, "the seed of the first history")
 )
+
+func historyCount() uint64 { return uint64(cmp.Or(*histories, testtier.Size(3, 6))) }
 
 // operator changes a site at random, but by the manual.
 type operator struct {
@@ -216,7 +218,7 @@ func TestOperatorHistories(t *testing.T) {
 	var mu sync.Mutex
 	counts := map[string]int{}
 	t.Cleanup(func() { t.Log(counts) })
-	for seed := *firstSeed; seed < *firstSeed+uint64(*histories); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+historyCount(); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			o := &operator{

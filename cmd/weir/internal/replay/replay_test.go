@@ -150,7 +150,7 @@ func (r *rig) file(number int) string {
 
 // A range is replayed exactly, or reported as partly gone. Each outcome excludes the other.
 func TestHistories(t *testing.T) {
-	for seed := range uint64(testtier.Size(testtier.Fewer(3, 10), 60)) {
+	for seed := range uint64(testtier.Size(10, 60)) {
 		withRig(t, func(r *rig) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			r.opts.Shards = 1 + random.IntN(2)

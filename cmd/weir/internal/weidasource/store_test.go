@@ -22,7 +22,7 @@ func TestResendsAreStoredOnceAndConfirmsHold(t *testing.T) {
 	name := func(peer, segment string, index uint64, payload []byte) string {
 		return fmt.Sprint(peer, "/", segment, "/", index, payload)
 	}
-	for seed := range uint64(testtier.Size(testtier.Fewer(25, 60), 200)) {
+	for seed := range uint64(testtier.Size(60, 200)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng, badDisk := rand.New(rand.NewPCG(seed, 1)), seed%2 == 1
 			h := openHub(t, vfstest.NewDisk())

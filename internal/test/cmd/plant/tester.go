@@ -10,8 +10,6 @@ import (
 	"regexp"
 	"strings"
 	"time"
-
-	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 type verdict string
@@ -93,7 +91,8 @@ func (t *tester) plan(suite string) ([]stage, error) {
 	for _, pass := range passLine.FindAllStringSubmatch(out, -1) {
 		took, err := time.ParseDuration(pass[2])
 		hasParallelParts := strings.Contains(out, "=== PAUSE "+pass[1]+"/") // their time is not counted
-		if err == nil && took <= quickTest && !hasParallelParts {
+		hasSkippedParts := strings.Contains(out, "--- SKIP: "+pass[1]+"/")  // naming the test would run them
+		if err == nil && took <= quickTest && !hasParallelParts && !hasSkippedParts {
 			quick = append(quick, pass[1])
 		}
 	}
@@ -127,7 +126,7 @@ func (t *tester) run(suite string, flags ...string) (string, error) {
 	cmd.Args = append(cmd.Args, "-test.run="+tests) // a later flag narrows it
 	cmd.Args = append(cmd.Args, flags...)
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "TMPDIR="+t.scratch, "RAPID_NOFAILFILE=true", testtier.QuickVariable+"=1")
+	cmd.Env = append(os.Environ(), "TMPDIR="+t.scratch, "RAPID_NOFAILFILE=true")
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
