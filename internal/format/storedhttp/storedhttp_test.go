@@ -4,10 +4,11 @@ import (
 	"bytes"
 	"encoding/hex"
 	"net/http"
-	"os"
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/weir-agent/weir/internal/test/markdown"
 )
 
 func example() *Request {
@@ -22,12 +23,9 @@ func TestEncodingMatchesTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/reference/format.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, text, _ := strings.Cut(string(page), "<!-- stored request -->\n```text\n")
-	text, _, _ = strings.Cut(text, "```")
+	page := markdown.Read(t, "../../../docs/reference/format.md")
+	_, page.Text, _ = strings.Cut(page.Text, "<!-- stored request -->")
+	text := page.Code("text")[0]
 	var want []byte
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "  ")

@@ -2,11 +2,9 @@ package receivertest
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/markdown"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -41,16 +40,7 @@ type sample struct {
 // documented returns the first configuration on a page of docs/receivers.
 func documented(t *testing.T, page string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../../docs/receivers/" + page + ".md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(text), "```toml\n")
-	config, _, found := strings.Cut(rest, "```")
-	if !found {
-		t.Fatalf("docs/receivers/%s.md has no configuration", page)
-	}
-	return config
+	return markdown.Read(t, "../../../docs/receivers/"+page+".md").Code("toml")[0]
 }
 
 // anyAddress matches the example address in a documented configuration.

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/markdown"
 )
 
 const keptMessages = 200
@@ -44,9 +45,8 @@ func newSite(t *testing.T, size int) *site {
 
 // step runs a code block of a section of the manual, counting from 1.
 func (s *site) step(heading string, block int) (output string, err error) {
-	blocks := regexp.MustCompile("(?s)```(?:sh|shell)\n(.*?)```").
-		FindAllStringSubmatch(weidatest.Section(s.t, "../../../../docs/weida/cluster.md", heading), -1)
-	cmd := exec.CommandContext(s.t.Context(), "sh", "-ec", blocks[block-1][1])
+	blocks := markdown.Read(s.t, "../../../../docs/weida/cluster.md").Section(heading).Code("sh", "shell")
+	cmd := exec.CommandContext(s.t.Context(), "sh", "-ec", blocks[block-1])
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), "PATH="+s.dir+":"+os.Getenv("PATH"))
 	out, err := cmd.CombinedOutput()

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/markdown"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/weida/cluster"
 )
@@ -188,8 +189,7 @@ func TestClusterAPIPage(t *testing.T) {
 	for _, heading := range []string{
 		"With the command", "With the command", "Create or update", "Create or update", "With the API",
 	} {
-		_, script, _ := strings.Cut(weidatest.Section(t, "../../../../docs/weida/cluster-api.md", heading), "```shell\n")
-		script, _, _ = strings.Cut(script, "```")
+		script := markdown.Read(t, "../../../../docs/weida/cluster-api.md").Section(heading).Code("shell")[0]
 		cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"))

@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -10,30 +9,10 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/markdown"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
-
-// script extracts a document's shell commands and its hidden checks, which have the form <!-- then:
-// COMMAND -->.
-func script(text string) (commands string, n int) {
-	var b strings.Builder
-	inside := false
-	for line := range strings.Lines(text) {
-		check, isCheck := strings.CutPrefix(line, "<!-- then: ")
-		switch {
-		case strings.HasPrefix(line, "```"):
-			inside = line == "```sh\n"
-			fmt.Fprintf(&b, "echo '--- block' >&2\n")
-		case inside:
-			b.WriteString(line)
-			n++
-		case isCheck:
-			b.WriteString(strings.TrimSuffix(check, " -->\n") + "\n")
-		}
-	}
-	return b.String(), n
-}
 
 // TestDocumentWorks runs the shell examples in docs/weida/library.md.
 func TestDocumentWorks(t *testing.T) {
@@ -52,8 +31,13 @@ func TestDocumentWorks(t *testing.T) {
 	if err := os.Symlink(weidatest.Binary(t), filepath.Join(dir, "bin", "weida")); err != nil {
 		t.Fatal(err)
 	}
-	commands, n := script(weidatest.Section(t, "../../../../docs/weida/library.md", "From the shell"))
-	if n < 10 {
+	commands := ""
+	for _, block := range markdown.Read(t, "../../../../docs/weida/library.md").Section("From the shell").Blocks() {
+		if block.Language == "sh" {
+			commands += block.Text
+		}
+	}
+	if n := strings.Count(commands, "\n"); n < 10 {
 		t.Errorf("got %d commands, want at least 10", n)
 	}
 	commands = strings.ReplaceAll(commands, "127.0.0.1:7443", testaddr.Reserve(t))
@@ -80,8 +64,7 @@ func TestConfigReferenceIsCurrent(t *testing.T) {
 
 // The worker in docs/weida/queues.md fits on half a screen, and compiles.
 func TestDocumentWorker(t *testing.T) {
-	_, program, _ := strings.Cut(weidatest.Section(t, "../../../../docs/weida/queues.md", "A complete worker"), "```go\n")
-	program, _, _ = strings.Cut(program, "```")
+	program := markdown.Read(t, "../../../../docs/weida/queues.md").Section("A complete worker").Code("go")[0]
 	if lines := strings.Count(program, "\n"); lines > 28 {
 		t.Errorf("the program has %d lines, want at most 28", lines)
 	}
@@ -90,17 +73,15 @@ func TestDocumentWorker(t *testing.T) {
 
 // TestDocumentProgram runs the program in docs/weida/library.md and compares its output with the document.
 func TestDocumentProgram(t *testing.T) {
-	parts := strings.Split(weidatest.Section(t, "../../../../docs/weida/library.md", "A first program"), "\n```")
-	if len(parts) != 5 {
-		t.Fatal("the section needs two code blocks: a program, and what it prints")
-	}
-	program, want := strings.TrimPrefix(parts[1], "go\n"), strings.TrimPrefix(parts[3], "text\n")
-	if lines := strings.Count(program, "\n") + 1; lines > 40 {
+	section := markdown.Read(t, "../../../../docs/weida/library.md").Section("A first program")
+	program := section.Code("go")[0]
+	want := section.Code("text")[0]
+	if lines := strings.Count(program, "\n"); lines > 40 {
 		t.Errorf("the program has %d lines, want at most 40", lines)
 	}
 	run := exec.CommandContext(t.Context(), launchtest.BuildSource(t, program))
 	run.Dir = t.TempDir()
-	if got, err := run.CombinedOutput(); err != nil || strings.TrimSpace(string(got)) != want {
+	if got, err := run.CombinedOutput(); err != nil || string(got) != want {
 		t.Errorf("got %q, %v, want %q", got, err, want)
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/markdown"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
@@ -80,10 +81,7 @@ func startNginx(t *testing.T, upstream string) string {
 		program, err = exec.LookPath("/usr/sbin/nginx")
 	}
 	launchtest.Missing(t, err)
-	manual, err := os.ReadFile("../../../../docs/weida/web.md")
-	weidatest.Succeed(t, err)
-	_, location, _ := strings.Cut(string(manual), "```nginx\n")
-	location, _, _ = strings.Cut(location, "```")
+	location := markdown.Read(t, "../../../../docs/weida/web.md").Code("nginx")[0]
 	dir, addr := t.TempDir(), testaddr.Reserve(t)
 	writeCertificate(t, filepath.Join(dir, "tls.pem"))
 	weidatest.Succeed(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), fmt.Appendf(nil, `daemon off; master_process off; pid pid;

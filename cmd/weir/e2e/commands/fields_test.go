@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/internal/test/markdown"
 )
 
 func TestAFieldThatNeverMatchesIsNamed(t *testing.T) {
@@ -38,11 +39,7 @@ func TestTheLogStoreExamplesNameTheFileAndHost(t *testing.T) {
 	for _, store := range []string{"loki", "victorialogs", "elasticsearch", "datadog", "splunk"} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			page, err := os.ReadFile("../../../../docs/receivers/" + store + ".md")
-			if err != nil {
-				t.Fatal(err)
-			}
-			example := regexp.MustCompile("(?s)```toml\n(.*?)```").FindStringSubmatch(string(page))[1]
+			example := markdown.Read(t, "../../../../docs/receivers/"+store+".md").Code("toml")[0]
 			example = regexp.MustCompile(`http://[\d.:]+`).ReplaceAllString(example, "URL")
 			a, path := newOwnAPI(t), filepath.Join(t.TempDir(), "app.log")
 			weirtest.WriteFile(t, path, `{"text":"paid","file":"main.go"}`+"\n")

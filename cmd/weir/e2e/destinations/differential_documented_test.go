@@ -21,6 +21,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/markdown"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -30,7 +31,8 @@ type configuration struct {
 	tables     map[string]any
 }
 
-var configurationBlock = regexp.MustCompile("(?s)```toml[^\n]*\n(.*?)```|\\.toml <<'?[A-Z]+'?\n(.*?)\n[A-Z]+\n")
+// hereDocument matches a configuration that a shell command writes.
+var hereDocument = regexp.MustCompile(`(?s)\.toml <<'?[A-Z]+'?\n(.*?)\n[A-Z]+\n`)
 
 // documentedConfigurations returns those in the manual and the examples of a commit.
 func documentedConfigurations(t *testing.T, commit string) (all []configuration) {
@@ -45,8 +47,13 @@ func documentedConfigurations(t *testing.T, commit string) (all []configuration)
 		if path.Ext(file.Name) == ".toml" {
 			texts = append(texts, string(content))
 		}
-		for _, m := range configurationBlock.FindAllStringSubmatch(string(content), -1) {
-			texts = append(texts, m[1]+m[2])
+		for _, block := range markdown.Blocks(string(content)) {
+			if block.Language == "toml" {
+				texts = append(texts, block.Text)
+			}
+			for _, m := range hereDocument.FindAllStringSubmatch(block.Text, -1) {
+				texts = append(texts, m[1])
+			}
 		}
 		for _, text := range texts {
 			c := configuration{name: path.Base(file.Name), text: text}

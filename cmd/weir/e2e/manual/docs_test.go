@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/markdown"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
@@ -27,6 +28,8 @@ import (
 	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
+
+const root = "../../../../"
 
 // The references in docs match docgen's output, and every command has a man page.
 func TestGeneratedDocsAreCurrent(t *testing.T) {
@@ -112,73 +115,30 @@ func testedDocs(t *testing.T) []string {
 	return out
 }
 
-// block is a fenced code block, or a hidden check of the form <!-- then: COMMAND -->.
-type block struct {
-	language, text string
-	line           int
-	// use follows the language in the fence. With "file=NAME", the reader saves the block under that name.
-	// With "output", it is what the commands before it print.
-	use string
-	// variant is set by the last <!-- variant: NAME -->. A reader follows only one of a page's variants.
-	variant string
-}
-
-func blocksOf(t *testing.T, file string) (blocks []block) {
-	t.Helper()
-	content, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	inside := false
-	variant := allVariants
-	for i, line := range strings.Split(string(content), "\n") {
-		info, isFence := strings.CutPrefix(line, "```")
-		check, isCheck := strings.CutPrefix(line, "<!-- then: ")
-		name, isVariant := strings.CutPrefix(line, "<!-- variant: ")
-		switch {
-		case isVariant:
-			variant = strings.TrimSuffix(name, " -->")
-		case isFence && !inside:
-			language, use, _ := strings.Cut(info, " ")
-			blocks = append(blocks, block{language: language, use: use, line: i + 1, variant: variant})
-			inside = true
-		case isFence:
-			inside = false
-		case inside:
-			blocks[len(blocks)-1].text += line + "\n"
-		case isCheck:
-			text := strings.TrimSuffix(check, " -->") + "\n"
-			blocks = append(blocks, block{language: "sh", text: text, line: i + 1, variant: variant})
-		}
-	}
-	return blocks
-}
-
-const allVariants = "all"
-
 // reading is one way through a document.
 type reading struct {
 	name, file string
-	blocks     []block
+	blocks     []markdown.Block
 }
 
 // readings returns one reading of each tested document, or one for each of its variants.
 func readings(t *testing.T) (all []reading) {
 	for _, file := range testedDocs(t) {
-		blocks := blocksOf(t, file)
-		seen := map[string]bool{allVariants: true}
+		name := strings.TrimPrefix(file, root)
+		blocks := markdown.Read(t, file).Blocks()
+		seen := map[string]bool{markdown.AllVariants: true}
 		for _, one := range blocks {
-			if seen[one.variant] {
+			if seen[one.Variant] {
 				continue
 			}
-			seen[one.variant] = true
-			own := slices.DeleteFunc(slices.Clone(blocks), func(b block) bool {
-				return b.variant != one.variant && b.variant != allVariants
+			seen[one.Variant] = true
+			own := slices.DeleteFunc(slices.Clone(blocks), func(b markdown.Block) bool {
+				return b.Variant != one.Variant && b.Variant != markdown.AllVariants
 			})
-			all = append(all, reading{filepath.Base(file) + "-" + one.variant, file, own})
+			all = append(all, reading{name + "-" + one.Variant, file, own})
 		}
 		if len(seen) == 1 {
-			all = append(all, reading{filepath.Base(file), file, blocks})
+			all = append(all, reading{name, file, blocks})
 		}
 	}
 	return all
@@ -189,57 +149,50 @@ func readings(t *testing.T) (all []reading) {
 // For a database client it starts a server, and returns the environment for connecting to it.
 func needs(t *testing.T, file, bin string) (env []string) {
 	t.Helper()
-	content, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, rest, ok := strings.Cut(string(content), "<!-- needs: "); ok {
-		programs, _, _ := strings.Cut(rest, " -->")
-		for program := range strings.FieldsSeq(programs) {
-			if program == "weida" || program == "weida-cluster" { // the latter is built with -tags cluster
-				tags := strings.TrimPrefix(strings.TrimPrefix(program, "weida"), "-")
-				install(t, launchtest.Build(t, "cmd/weida", "-tags="+tags), bin+"/weida")
-				continue
+	for _, program := range markdown.Read(t, file).Needs() {
+		if program == "weida" || program == "weida-cluster" { // the latter is built with -tags cluster
+			tags := strings.TrimPrefix(strings.TrimPrefix(program, "weida"), "-")
+			install(t, launchtest.Build(t, "cmd/weida", "-tags="+tags), bin+"/weida")
+			continue
+		}
+		if strings.HasPrefix(program, "kafka-") {
+			kafkatest.Program(t, bin, program)
+			continue
+		}
+		if program == "frameworks" {
+			weirtest.Tool(t, "node", "nodejs")
+			install(t, receivertest.Cached(t, "frameworks/node_modules"), bin+"/../node_modules")
+			install(t, receivertest.Cached(t, "flask/bin/flask"), bin+"/flask")
+			install(t, receivertest.Cached(t, "flask/bin/uvicorn"), bin+"/uvicorn")
+			continue
+		}
+		if program == "otelcol" {
+			install(t, sinktest.Program(t, "otlp-collector", "make receivers-servers"), bin+"/otelcol")
+			continue
+		}
+		weirtest.Tool(t, program, "or go install: "+filepath.Base(file)+" says how")
+		if program == "python3" {
+			client, err := filepath.Abs("../../../../clients/python/src")
+			if err != nil {
+				t.Fatal(err)
 			}
-			if strings.HasPrefix(program, "kafka-") {
-				kafkatest.Program(t, bin, program)
-				continue
-			}
-			if program == "frameworks" {
-				weirtest.Tool(t, "node", "nodejs")
-				install(t, receivertest.Cached(t, "frameworks/node_modules"), bin+"/../node_modules")
-				install(t, receivertest.Cached(t, "flask/bin/flask"), bin+"/flask")
-				install(t, receivertest.Cached(t, "flask/bin/uvicorn"), bin+"/uvicorn")
-				continue
-			}
-			if program == "otelcol" {
-				install(t, sinktest.Program(t, "otlp-collector", "make receivers-servers"), bin+"/otelcol")
-				continue
-			}
-			weirtest.Tool(t, program, "or go install: "+filepath.Base(file)+" says how")
-			if program == "python3" {
-				client, err := filepath.Abs("../../../../clients/python/src")
-				if err != nil {
-					t.Fatal(err)
-				}
-				env = append(env, "PYTHONPATH="+client, "PYTHONDONTWRITEBYTECODE=1")
-			}
-			if program == "clickhouse-client" {
-				_, port, _ := strings.Cut(clickhousetest.Start(t, "").Address, ":")
-				env = append(env, "CLICKHOUSE_PORT="+port)
-			}
-			if program == "mariadb" {
-				server := mysqltest.Start(t)
-				_, port, _ := strings.Cut(server.Address, ":")
-				// Debian's configuration files take precedence over the socket variable.
-				weirtest.WriteFile(t, filepath.Join(server.Dir, ".my.cnf"), "[client]\nsocket = "+server.Socket()+"\n")
-				env = append(env, "HOME="+server.Dir, "MYSQL_TCP_PORT="+port)
-			}
-			if program == "psql" {
-				server := pgtest.Start(t, "")
-				_, port, _ := strings.Cut(server.Address, ":")
-				env = append(env, "PGHOST="+server.Dir, "PGPORT="+port, "PGUSER=weir", "PGDATABASE=weir")
-			}
+			env = append(env, "PYTHONPATH="+client, "PYTHONDONTWRITEBYTECODE=1")
+		}
+		if program == "clickhouse-client" {
+			_, port, _ := strings.Cut(clickhousetest.Start(t, "").Address, ":")
+			env = append(env, "CLICKHOUSE_PORT="+port)
+		}
+		if program == "mariadb" {
+			server := mysqltest.Start(t)
+			_, port, _ := strings.Cut(server.Address, ":")
+			// Debian's configuration files take precedence over the socket variable.
+			weirtest.WriteFile(t, filepath.Join(server.Dir, ".my.cnf"), "[client]\nsocket = "+server.Socket()+"\n")
+			env = append(env, "HOME="+server.Dir, "MYSQL_TCP_PORT="+port)
+		}
+		if program == "psql" {
+			server := pgtest.Start(t, "")
+			_, port, _ := strings.Cut(server.Address, ":")
+			env = append(env, "PGHOST="+server.Dir, "PGPORT="+port, "PGUSER=weir", "PGDATABASE=weir")
 		}
 	}
 	return env
@@ -250,18 +203,18 @@ const blockMark = "--- line "
 
 // wantOutputs checks that each output block is part of what the block before it printed. White space
 // does not count, because tools pad their columns differently.
-func wantOutputs(t *testing.T, blocks []block, out string) {
+func wantOutputs(t *testing.T, blocks []markdown.Block, out string) {
 	t.Helper()
 	out = regexp.MustCompile(`(?m)^still waiting for .*\n`).ReplaceAllString(out, "") // only a slow wait prints it
 	words := func(text string) string { return " " + strings.Join(strings.Fields(text), " ") + " " }
 	for i, one := range blocks {
-		if one.use != "output" {
+		if one.Use != "output" {
 			continue
 		}
-		_, rest, _ := strings.Cut(out, fmt.Sprintf("%s%d\n", blockMark, blocks[i-1].line))
+		_, rest, _ := strings.Cut(out, fmt.Sprintf("%s%d\n", blockMark, blocks[i-1].Line))
 		printed, _, _ := strings.Cut(rest, blockMark)
-		if !strings.Contains(words(printed), words(one.text)) {
-			t.Errorf("line %d shows\n%sbut the commands printed\n%s", one.line, one.text, printed)
+		if !strings.Contains(words(printed), words(one.Text)) {
+			t.Errorf("line %d shows\n%sbut the commands printed\n%s", one.Line, one.Text, printed)
 		}
 	}
 }
@@ -269,24 +222,24 @@ func wantOutputs(t *testing.T, blocks []block, out string) {
 // script joins a document's blocks into one bash script. It does not run make, because the tests
 // themselves run under make. Instead it checks that the target exists, and replaces "make run" with
 // starting the daemon.
-func script(t *testing.T, file string, blocks []block) string {
+func script(t *testing.T, file string, blocks []markdown.Block) string {
 	t.Helper()
 	targets := makeTargets(t)
 	var b strings.Builder
 	b.WriteString("set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait || true' EXIT\n")
 	for _, one := range blocks {
-		if name, isFile := strings.CutPrefix(one.use, "file="); isFile {
-			fmt.Fprintf(&b, "cat >%s <<'END OF FILE'\n%sEND OF FILE\n", name, one.text)
+		if name, isFile := strings.CutPrefix(one.Use, "file="); isFile {
+			fmt.Fprintf(&b, "cat >%s <<'END OF FILE'\n%sEND OF FILE\n", name, one.Text)
 		}
-		if one.language != "sh" {
+		if one.Language != "sh" {
 			continue
 		}
-		fmt.Fprintf(&b, "echo '%s%d' >&2\n", blockMark, one.line)
-		for line := range strings.Lines(one.text) {
+		fmt.Fprintf(&b, "echo '%s%d' >&2\n", blockMark, one.Line)
+		for line := range strings.Lines(one.Text) {
 			target, isMake := strings.CutPrefix(strings.TrimSpace(strings.SplitN(line, "#", 2)[0]), "make ")
 			switch {
 			case isMake && !slices.Contains(targets, target):
-				t.Errorf("%s:%d: the Makefile has no target %s", file, one.line, target)
+				t.Errorf("%s:%d: the Makefile has no target %s", file, one.Line, target)
 			case isMake && target == "run":
 				b.WriteString("bin/weir run & bin/weir health --wait 10s\n")
 			case isMake:
@@ -325,13 +278,7 @@ func install(t *testing.T, program, path string) {
 // needsServer reports whether a document needs a program that is neither ours nor a common tool.
 func needsServer(t *testing.T, file string) bool {
 	t.Helper()
-	content, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(content), "<!-- needs: ")
-	programs, _, _ := strings.Cut(rest, " -->")
-	return slices.ContainsFunc(strings.Fields(programs), func(program string) bool {
+	return slices.ContainsFunc(markdown.Read(t, file).Needs(), func(program string) bool {
 		return !slices.Contains([]string{"weida", "curl", "gzip", "openssl", "python3"}, program)
 	})
 }
@@ -355,14 +302,14 @@ func runDocuments(t *testing.T, withServers bool) {
 			}
 			install(t, weirtest.Binary(t), filepath.Join(dir, "bin", "weir"))
 			for _, one := range blocks {
-				if one.language != "toml" {
+				if one.Language != "toml" {
 					continue
 				}
 				path := filepath.Join(t.TempDir(), "block.toml")
-				weirtest.WriteFile(t, path, one.text)
+				weirtest.WriteFile(t, path, one.Text)
 				check := exec.Command(weirtest.Binary(t), "config", "check", "--config", path)
 				if out, err := check.CombinedOutput(); err != nil {
-					t.Errorf("%s:%d: %v\n%s", file, one.line, err, out)
+					t.Errorf("%s:%d: %v\n%s", file, one.Line, err, out)
 				}
 			}
 			env := needs(t, file, filepath.Join(dir, "bin"))
@@ -409,19 +356,45 @@ func runDocuments(t *testing.T, withServers bool) {
 func TestEmbeddingProgramsWork(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
-	blocks := slices.Concat(blocksOf(t, "../../../../docs/guides/embedding.md"), blocksOf(t, "../../../../docs/weida/zeromq.md"))
+	blocks := slices.Concat(
+		markdown.Read(t, root+"docs/guides/embedding.md").Blocks(),
+		markdown.Read(t, root+"docs/weida/zeromq.md").Blocks(),
+	)
 	if len(blocks) == 0 || len(blocks)%2 != 0 {
 		t.Fatalf("got %d blocks, want pairs of a program and its output", len(blocks))
 	}
 	for pair := range slices.Chunk(blocks, 2) {
-		program, want := pair[0], pair[1].text
-		cmd := exec.CommandContext(t.Context(), launchtest.BuildSource(t, program.text))
+		program, want := pair[0], pair[1].Text
+		cmd := exec.CommandContext(t.Context(), launchtest.BuildSource(t, program.Text))
 		cmd.Dir = t.TempDir()
 		got, err := cmd.CombinedOutput()
 		if err != nil || string(got) != want {
-			t.Errorf("line %d: got %q, %v, want %q", program.line, got, err, want)
+			t.Errorf("line %d: got %q, %v, want %q", program.Line, got, err, want)
 		}
 	}
+}
+
+// generated names the directories that builds and git own.
+var generated = []string{".git", ".venv", "bin", "build", "dist", "node_modules", "target"}
+
+// allPages returns every Markdown file, except those that builds have left.
+func allPages(t *testing.T) (pages []string) {
+	t.Helper()
+	err := filepath.WalkDir(root, func(path string, entry os.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && slices.Contains(generated, entry.Name()):
+			return filepath.SkipDir
+		case filepath.Ext(path) == ".md":
+			pages = append(pages, path)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return pages
 }
 
 // Every relative link in the documents points to an existing file and heading.
@@ -429,14 +402,7 @@ func TestLinks(t *testing.T) {
 	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
 	punctuation := regexp.MustCompile(`[^\w\s#-]`) // which anchors leave out
 	n := 0
-	files := testedDocs(t)
-	for _, name := range []string{
-		"ARCHITECTURE.md", "CONTRIBUTING.md", "docs/reference/performance.md", "docs/weida/library.md", "conformance/README.md",
-		"weida/README.md", "wab/README.md", "clients/python-weida/README.md", "clients/typescript-weida/README.md",
-	} {
-		files = append(files, "../../../../"+name)
-	}
-	for _, file := range files {
+	for _, file := range allPages(t) {
 		content, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -477,7 +443,6 @@ func TestLinks(t *testing.T) {
 // are relative to the repository root or to the document.
 func TestNamesInDocumentsExist(t *testing.T) {
 	testtier.Extended(t)
-	const root = "../../../../"
 	texts, there := map[string]string{}, map[string]bool{}
 	function := regexp.MustCompile(`(?m)^func ((?:Test|Fuzz|Benchmark)\w+)\(`)
 	err := filepath.WalkDir(root, func(path string, d os.DirEntry, err error) error {
@@ -485,7 +450,7 @@ func TestNamesInDocumentsExist(t *testing.T) {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && slices.Contains([]string{".git", "bin", "node_modules", "target"}, name):
+		case d.IsDir() && slices.Contains(generated, name):
 			return filepath.SkipDir
 		case filepath.Ext(name) != ".go" && filepath.Ext(name) != ".md":
 			return nil
