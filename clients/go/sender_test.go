@@ -2,39 +2,20 @@ package weir
 
 import (
 	"context"
-	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/x509"
-	"encoding/pem"
 	"net"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/test/certtest"
 )
 
 // setClientCertificate points WEIR_TLS_CERT and WEIR_TLS_KEY at a self-signed certificate.
 func setClientCertificate(t *testing.T) {
 	t.Helper()
-	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
-	certDER, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for variable, block := range map[string]*pem.Block{
-		"WEIR_TLS_CERT": {Type: "CERTIFICATE", Bytes: certDER},
-		"WEIR_TLS_KEY":  {Type: "PRIVATE KEY", Bytes: keyDER},
-	} {
-		name := filepath.Join(t.TempDir(), "pem")
-		if err := os.WriteFile(name, pem.EncodeToMemory(block), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		t.Setenv(variable, name)
-	}
+	cert, key := certtest.Issue(t, nil, x509.Certificate{}).Files(t)
+	t.Setenv("WEIR_TLS_CERT", cert)
+	t.Setenv("WEIR_TLS_KEY", key)
 }
 
 func TestProducerRedialsAfterStalledHandshake(t *testing.T) {

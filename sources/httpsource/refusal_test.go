@@ -1,12 +1,8 @@
 package httpsource
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"net"
 	"net/http"
 	"os"
@@ -16,6 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/test/certtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
@@ -130,17 +127,13 @@ func TestAuthorizationIsForwardedWithTheOtherHeaders(t *testing.T) {
 
 // selfSigned writes a new certificate for 127.0.0.1 and its key to one file.
 func selfSigned(t *testing.T, file string) tls.Certificate {
-	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	template := &x509.Certificate{NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}}}
-	cert, _ := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	private, _ := x509.MarshalPKCS8PrivateKey(key)
-	both := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
-		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
-	pair, err := tls.X509KeyPair(both, both)
-	if err != nil || os.WriteFile(file, both, 0o600) != nil {
-		t.Fatal("cannot make a certificate:", err)
+	cert := certtest.Issue(t, nil, x509.Certificate{
+		NotAfter: time.Now().Add(24 * time.Hour), IPAddresses: []net.IP{{127, 0, 0, 1}},
+	})
+	if err := os.WriteFile(file, append(cert.PEM, cert.KeyPEM...), 0o600); err != nil {
+		t.Fatal(err)
 	}
-	return pair
+	return cert.TLS()
 }
 
 func TestClientCertificatesAndRenewal(t *testing.T) {

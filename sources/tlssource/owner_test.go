@@ -3,7 +3,6 @@ package tlssource_test
 import (
 	"crypto/x509"
 	"errors"
-	"math/big"
 	"net/url"
 	"strings"
 	"testing"
@@ -14,8 +13,8 @@ import (
 )
 
 // issueFor returns a certificate with a new key, for words that are CN=NAME, URIs or DNS names.
-func (a *authority) issueFor(names string) (p pair) {
-	cert := &x509.Certificate{SerialNumber: big.NewInt(2), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+func (a *authority) issueFor(names string) pair {
+	cert := x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 	for name := range strings.FieldsSeq(names) {
 		if common, ok := strings.CutPrefix(name, "CN="); ok {
 			cert.Subject.CommonName = common
@@ -25,8 +24,7 @@ func (a *authority) issueFor(names string) (p pair) {
 			cert.DNSNames = append(cert.DNSNames, name)
 		}
 	}
-	p.Cert, p.Key, _ = a.make(cert, a.cert, a.key)
-	return p
+	return a.issue(cert)
 }
 
 func TestNamesSurviveARenewalAndStayApartBetweenHosts(t *testing.T) {

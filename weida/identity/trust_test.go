@@ -2,81 +2,30 @@ package identity
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/pem"
 	"errors"
-	"math/big"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/certtest"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // authority is a certificate authority for tests.
-type authority struct {
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-}
+type authority struct{ *certtest.Certificate }
 
-func newAuthority(t *testing.T) *authority {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	a := &authority{key: key}
-	a.cert = a.sign(t, &x509.Certificate{
-		Subject: pkix.Name{CommonName: "authority"}, IsCA: true, BasicConstraintsValid: true,
-		KeyUsage: x509.KeyUsageCertSign,
-	}, nil, &key.PublicKey)
-	return a
-}
-
-// sign fills in c's common fields and signs it with the authority's key. If parent is nil, c is its
-// own issuer.
-func (a *authority) sign(t *testing.T, c, parent *x509.Certificate, public *ecdsa.PublicKey) *x509.Certificate {
-	t.Helper()
-	c.SerialNumber = big.NewInt(1)
-	if c.NotAfter.IsZero() {
-		c.NotBefore, c.NotAfter = time.Date(1990, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2100, 1, 1, 0, 0, 0, 0,
-			time.UTC)
-	}
-	if parent == nil {
-		parent = c
-	}
-	der, err := x509.CreateCertificate(rand.Reader, c, parent, public, a.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return cert
-}
-
-func (a *authority) pem() []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.cert.Raw})
-}
+func newAuthority(t *testing.T) *authority { return &authority{certtest.Authority(t, "authority")} }
 
 // issue creates an identity signed by the authority.
 func (a *authority) issue(t *testing.T, c *x509.Certificate) *Identity {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	cert := a.sign(t, c, a.cert, &key.PublicKey)
-	id, err := newIdentity(tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key})
+	id, err := newIdentity(certtest.Issue(t, a.Certificate, *c).TLS())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,25 +172,25 @@ func TestVerification(t *testing.T) {
 			untrusted,
 		},
 		{
-			"the address outranks an anchor", issued, anchors(t, Trust{}, ca.pem()), host.WithPin(other.Fingerprint()),
+			"the address outranks an anchor", issued, anchors(t, Trust{}, ca.PEM), host.WithPin(other.Fingerprint()),
 			untrusted,
 		},
 		{"empty trust", self, Trust{}, host, noTrust},
-		{"anchor and name", issued, anchors(t, Trust{}, ca.pem()), host, accepted},
-		{"anchor and another name", issued, anchors(t, Trust{}, ca.pem()), at("else"), untrusted},
-		{"anchor and IPv4 address", byIP, anchors(t, Trust{}, ca.pem()), at("10.0.0.1"), accepted},
-		{"anchor and IPv6 address", byIP, anchors(t, Trust{}, ca.pem()), at("::1"), accepted},
-		{"anchor and another address", byIP, anchors(t, Trust{}, ca.pem()), at("10.0.0.2"), untrusted},
-		{"another anchor", issued, anchors(t, Trust{}, otherCA.pem()), host, untrusted},
-		{"one of two anchors", issued, anchors(t, Trust{}, append(otherCA.pem(), ca.pem()...)), host, accepted},
-		{"anchor, and a pin of another", issued, anchors(t, TrustPins(other.Fingerprint()), ca.pem()), host, accepted},
+		{"anchor and name", issued, anchors(t, Trust{}, ca.PEM), host, accepted},
+		{"anchor and another name", issued, anchors(t, Trust{}, ca.PEM), at("else"), untrusted},
+		{"anchor and IPv4 address", byIP, anchors(t, Trust{}, ca.PEM), at("10.0.0.1"), accepted},
+		{"anchor and IPv6 address", byIP, anchors(t, Trust{}, ca.PEM), at("::1"), accepted},
+		{"anchor and another address", byIP, anchors(t, Trust{}, ca.PEM), at("10.0.0.2"), untrusted},
+		{"another anchor", issued, anchors(t, Trust{}, otherCA.PEM), host, untrusted},
+		{"one of two anchors", issued, anchors(t, Trust{}, append(otherCA.PEM, ca.PEM...)), host, accepted},
+		{"anchor, and a pin of another", issued, anchors(t, TrustPins(other.Fingerprint()), ca.PEM), host, accepted},
 		{
-			"a pin ignores the name", issued, anchors(t, TrustPins(issued.Fingerprint()), otherCA.pem()), at("else"),
+			"a pin ignores the name", issued, anchors(t, TrustPins(issued.Fingerprint()), otherCA.PEM), at("else"),
 			accepted,
 		},
-		{"expired, by anchor", expired, anchors(t, Trust{}, ca.pem()), host, untrusted},
+		{"expired, by anchor", expired, anchors(t, Trust{}, ca.PEM), host, untrusted},
 		{"expired, by pin", expired, TrustPins(expired.Fingerprint()), host, accepted},
-		{"a client's certificate", clientOnly, anchors(t, Trust{}, ca.pem()), host, untrusted},
+		{"a client's certificate", clientOnly, anchors(t, Trust{}, ca.PEM), host, untrusted},
 		{"self-signed as its own anchor", named, anchors(t, Trust{}, named.CertificatePEM()), host, accepted},
 		{
 			"self-signed as its own anchor, another name", named, anchors(t, Trust{}, named.CertificatePEM()),
@@ -264,7 +213,7 @@ func TestClientIdentity(t *testing.T) {
 	server, client, other := generate(t), generate(t), generate(t)
 	issued := ca.issue(t, &x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
 	serverOnly := ca.issue(t, &x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
-	pins, byCA := TrustPins(client.Fingerprint()), anchors(t, Trust{}, ca.pem())
+	pins, byCA := TrustPins(client.Fingerprint()), anchors(t, Trust{}, ca.PEM)
 	to := Address{Host: "host", Port: 1, Path: "/x"}.WithPin(server.Fingerprint())
 	known := func(id *Identity) transport.Identity { return transport.KeyIdentity(id.Fingerprint()) }
 
@@ -344,7 +293,7 @@ func TestTrustEquality(t *testing.T) {
 	a, b := generate(t), generate(t)
 	ca := newAuthority(t)
 	file := filepath.Join(t.TempDir(), "anchors.pem")
-	writeFile(t, file, append([]byte("some words\n"), ca.pem()...), 0o644)
+	writeFile(t, file, append([]byte("some words\n"), ca.PEM...), 0o644)
 	fromFile, err := Trust{}.WithAnchorFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -360,7 +309,7 @@ func TestTrustEquality(t *testing.T) {
 			TrustPins(b.Fingerprint()).WithPins(a.Fingerprint()), true,
 		},
 		{"one more pin", TrustPins(a.Fingerprint()), TrustPins(a.Fingerprint(), b.Fingerprint()), false},
-		{"anchor twice", anchors(t, fromFile, ca.pem()), fromFile, true},
+		{"anchor twice", anchors(t, fromFile, ca.PEM), fromFile, true},
 		{"anchor or not", fromFile, Trust{}, false},
 		{"pin or anchor", anchors(t, Trust{}, a.CertificatePEM()), TrustPins(a.Fingerprint()), false},
 	}

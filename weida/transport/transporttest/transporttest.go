@@ -13,11 +13,10 @@ import (
 	"crypto/x509/pkix"
 	"errors"
 	"io"
-	"math/big"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/weir-agent/weir/internal/test/certtest"
 	"github.com/weir-agent/weir/weida/transport"
 )
 
@@ -664,24 +663,10 @@ func wantClose(t *testing.T, err error, cause transport.Cause, code uint64, text
 // valid from 1990 to 2100, which covers the fake clock of testing/synctest.
 func Certificate(t testing.TB) tls.Certificate {
 	t.Helper()
-	public, private, err := ed25519.GenerateKey(rand.Reader)
+	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1),
-		Subject:      pkix.Name{CommonName: "transporttest"},
-		NotBefore:    time.Date(1990, 1, 1, 0, 0, 0, 0, time.UTC),
-		NotAfter:     time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC),
-		KeyUsage:     x509.KeyUsageDigitalSignature,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	if err != nil {
-		t.Fatal(err)
-	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private, Leaf: leaf}
+	template := x509.Certificate{Subject: pkix.Name{CommonName: "transporttest"}, KeyUsage: x509.KeyUsageDigitalSignature}
+	return certtest.IssueForKey(t, nil, template, private).TLS()
 }

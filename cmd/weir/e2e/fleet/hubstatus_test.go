@@ -2,10 +2,8 @@ package fleet
 
 import (
 	"crypto/ed25519"
-	"crypto/rand"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"fmt"
 	"net/http"
 	"os"
@@ -17,6 +15,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/certtest"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
@@ -45,18 +44,15 @@ func (f *testFleet) awaitGoodFleet(hub *launch.Node, edges int) {
 // certify writes a certificate that has that many days left, and its key. The CA is "ca", and a name keeps its key.
 func (f *testFleet) certify(file, name string, days int) {
 	keyOf := func(name string) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", name)) }
-	template := &x509.Certificate{
+	template := x509.Certificate{
 		Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(0, 0, days),
 		IsCA: name == "ca", BasicConstraintsValid: true,
 	}
-	issuer := &x509.Certificate{Subject: pkix.Name{CommonName: "ca"}}
-	cert, err := x509.CreateCertificate(rand.Reader, template, issuer, keyOf(name).Public(), keyOf("ca"))
-	f.must(err)
-	key, err := x509.MarshalPKCS8PrivateKey(keyOf(name))
-	f.must(err)
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
+	issuer := &certtest.Certificate{Leaf: &x509.Certificate{Subject: pkix.Name{CommonName: "ca"}}, Key: keyOf("ca")}
+	cert := certtest.IssueForKey(f.t, issuer, template, keyOf(name))
+	text := cert.PEM
 	if name != "ca" {
-		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+		text = append(text, cert.KeyPEM...)
 	}
 	f.must(os.MkdirAll(filepath.Dir(f.at(file)), 0o700))
 	f.must(os.WriteFile(f.at(file), text, 0o600))
