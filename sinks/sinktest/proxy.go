@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/test/relay"
 )
 
 // bufferBytes is the proxy's socket receive buffer. While the proxy is stalled, a sink can write
@@ -20,14 +22,9 @@ type Proxy struct {
 	// Address is the proxy's listen address.
 	Address string
 
-	network, target string
-	listener        net.Listener
-	wg              sync.WaitGroup
-	loseIn          atomic.Int64 // if positive, that many reads from the server later the connection is cut
-	rate            atomic.Int64 // if positive, the bytes per second that reach the server
-
-	mu   sync.Mutex
-	open map[net.Conn]struct{} // guarded by mu
+	streams relay.Streams
+	loseIn  atomic.Int64 // if positive, that many reads from the server later the connection is cut
+	rate    atomic.Int64 // if positive, the bytes per second that reach the server
 }
 
 // NewProxy starts a loopback proxy that runs until the test ends. network and target are passed to
@@ -38,63 +35,28 @@ func NewProxy(t testing.TB, network, target string) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Proxy{
-		Address: l.Addr().String(), network: network, target: target, listener: l,
-		open: map[net.Conn]struct{}{},
-	}
-	p.wg.Go(p.accept)
+	p := &Proxy{Address: l.Addr().String()}
+	p.streams = relay.Streams{Network: network, Server: target, ToServer: p.toServer, ToClient: p.toClient}
+	var serving sync.WaitGroup
+	serving.Go(func() { p.streams.Serve(l) })
 	t.Cleanup(func() {
 		l.Close()
-		p.Cut()
-		p.wg.Wait()
+		serving.Wait()
 	})
 	return p
 }
 
 // Cut closes every connection.
-func (p *Proxy) Cut() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for c := range p.open {
-		c.Close()
+func (p *Proxy) Cut() { p.streams.Cut() }
+
+func (p *Proxy) toServer(server, client net.Conn) {
+	if tcp, ok := client.(*net.TCPConn); ok {
+		_ = tcp.SetReadBuffer(bufferBytes) // by default the kernel buffers megabytes before a write blocks
 	}
+	_, _ = io.Copy(gatedConn{server, p}, client) // returns when either side closes
 }
 
-func (p *Proxy) accept() {
-	for {
-		client, err := p.listener.Accept()
-		if err != nil {
-			return
-		}
-		if tcp, ok := client.(*net.TCPConn); ok {
-			_ = tcp.SetReadBuffer(bufferBytes) // by default the kernel buffers megabytes before a write blocks
-		}
-		server, err := net.Dial(p.network, p.target)
-		if err != nil {
-			client.Close()
-			continue
-		}
-		p.mu.Lock()
-		p.open[client], p.open[server] = struct{}{}, struct{}{}
-		p.mu.Unlock()
-		end := sync.OnceFunc(func() {
-			client.Close()
-			server.Close()
-			p.mu.Lock()
-			delete(p.open, client)
-			delete(p.open, server)
-			p.mu.Unlock()
-		})
-		p.wg.Go(func() {
-			defer end()
-			_, _ = io.Copy(gatedConn{server, p}, client) // returns when either side closes
-		})
-		p.wg.Go(func() {
-			defer end()
-			_, _ = io.Copy(answers{client, p}, server)
-		})
-	}
-}
+func (p *Proxy) toClient(client, server net.Conn) { _, _ = io.Copy(answers{client, p}, server) }
 
 // answers writes to the client, unless the answer is to be lost.
 type answers struct {

@@ -10,42 +10,19 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/relay"
 	"github.com/weir-agent/weir/weida"
 )
 
-// relay forwards the connections of front to address. cut closes them, oldest first, as the kernel
-// does for a process that is killed.
-func relay(t *testing.T, front net.Listener, address string) (cut func()) {
-	var mu sync.Mutex
-	var conns []net.Conn
-	go func() {
-		for {
-			from, err := front.Accept()
-			if err != nil {
-				return
-			}
-			to, err := net.Dial(front.Addr().Network(), address)
-			if err != nil {
-				from.Close()
-				return
-			}
-			mu.Lock()
-			conns = append(conns, to, from)
-			mu.Unlock()
-			go io.Copy(to, from)
-			go io.Copy(from, to)
-		}
-	}()
+// forward relays the connections of front to address until cut.
+func forward(t *testing.T, front net.Listener, address string) (cut func()) {
+	streams := &relay.Streams{Network: front.Addr().Network(), Server: address}
+	go streams.Serve(front)
 	cut = func() {
 		front.Close()
-		mu.Lock()
-		defer mu.Unlock()
-		for _, c := range conns {
-			c.Close()
-		}
+		streams.Cut()
 	}
 	t.Cleanup(cut)
 	return cut
@@ -60,13 +37,13 @@ func TestAKilledSendersMessageIsIncomplete(t *testing.T) {
 			t.Cleanup(func() { os.RemoveAll(dir) })
 			front, back := filepath.Join(dir, "front"), filepath.Join(dir, "back")
 			must(l.BindUnix(back))
-			return weida.SchemeUnix + "://" + url.PathEscape(front), relay(t, must(net.Listen("unix", front)), back)
+			return weida.SchemeUnix + "://" + url.PathEscape(front), forward(t, must(net.Listen("unix", front)), back)
 		},
 		"WebSocket": func(t *testing.T, l *weida.Listener) (string, func()) {
 			id, front := must(weida.GenerateIdentity()), must(net.Listen("tcp", "127.0.0.1:0"))
 			back := must(Bind(l, "127.0.0.1:0", weida.ServerTLS{Identity: id}, Options{}))
 			address := "web://" + id.Fingerprint().String() + "@" + front.Addr().String()
-			return address, relay(t, front, back.Addr().String())
+			return address, forward(t, front, back.Addr().String())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

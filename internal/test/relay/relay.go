@@ -1,5 +1,5 @@
-// Package relay is a distant link for tests and benchmarks. It delays traffic, drops datagrams and counts bytes,
-// also where the kernel has no netem.
+// Package relay stands between the clients and the server of a test or benchmark. It delays, limits, drops, cuts and
+// counts traffic, also where the kernel has no netem.
 package relay
 
 import (
@@ -19,13 +19,27 @@ const (
 	tcpPayload = 1448
 )
 
+// The packets that one direction holds, without and with a Rate.
+const (
+	longQueue  = 1 << 14
+	shortQueue = 12
+)
+
 // Link is the way between some clients and one server.
 type Link struct {
 	// Delay applies to each direction, and Loss is the share of datagrams that are dropped.
 	Delay time.Duration
 	Loss  float64
+	// Seed decides which datagrams are lost.
+	Seed uint64
+	// Rate, if positive, limits each client's datagrams to that many bytes a second.
+	Rate int
+	// Blocked drops every datagram, as a firewall does.
+	Blocked atomic.Bool
 	// Bytes counts both directions, with their headers.
 	Bytes atomic.Int64
+	// Sent counts the payload of the clients' datagrams.
+	Sent atomic.Int64
 }
 
 type packet struct {
@@ -33,22 +47,36 @@ type packet struct {
 	data []byte
 }
 
-// delayed returns a queue whose packets go to write when they are due, until it is closed.
-func delayed(write func([]byte)) chan<- packet {
-	queue := make(chan packet, 1<<14)
-	go func() {
-		for p := range queue {
-			time.Sleep(time.Until(p.due))
-			write(p.data)
+// deliver writes the packets of a queue when they are due, until it is closed. A rate of 0 is unlimited.
+func deliver(queue <-chan packet, rate int, write func([]byte)) {
+	for p := range queue {
+		time.Sleep(time.Until(p.due))
+		if rate > 0 {
+			time.Sleep(time.Duration(len(p.data)) * time.Second / time.Duration(rate))
 		}
-	}()
+		write(p.data)
+	}
+}
+
+// delayed returns a queue for datagrams, which go to write until it is closed.
+func delayed(rate int, write func([]byte)) chan<- packet {
+	length := longQueue
+	if rate > 0 {
+		length = shortQueue
+	}
+	queue := make(chan packet, length)
+	go deliver(queue, rate, write)
 	return queue
 }
 
-func (l *Link) datagram(queue chan<- packet, data []byte) {
+func (l *Link) datagram(queue chan<- packet, data []byte, random *rand.Rand) {
 	l.Bytes.Add(int64(len(data) + udpHeaders))
-	if rand.Float64() >= l.Loss {
-		queue <- packet{time.Now().Add(l.Delay), bytes.Clone(data)}
+	if l.Blocked.Load() || random.Float64() < l.Loss {
+		return
+	}
+	select {
+	case queue <- packet{time.Now().Add(l.Delay), bytes.Clone(data)}:
+	default: // a full queue drops, as a router's does
 	}
 }
 
@@ -56,6 +84,7 @@ func (l *Link) datagram(queue chan<- packet, data []byte) {
 func (l *Link) UDP(near *net.UDPConn, server string) {
 	const buffer = 4 << 20
 	_ = near.SetReadBuffer(buffer) // a smaller one only loses more
+	random := rand.New(rand.NewPCG(l.Seed, 0))
 	queues := map[string]chan<- packet{}
 	buf := make([]byte, 1<<16)
 	for {
@@ -70,22 +99,24 @@ func (l *Link) UDP(near *net.UDPConn, server string) {
 				continue
 			}
 			defer far.Close()
-			queue = delayed(func(b []byte) { _, _ = far.Write(b) }) // a failure is a loss
+			queue = delayed(l.Rate, func(b []byte) { _, _ = far.Write(b) }) // a failure is a loss
 			defer close(queue)
 			queues[client.String()] = queue
-			go l.answers(far, delayed(func(b []byte) { _, _ = near.WriteToUDP(b, client) }))
+			back := delayed(0, func(b []byte) { _, _ = near.WriteToUDP(b, client) })
+			go l.answers(far, back, rand.New(rand.NewPCG(l.Seed, uint64(len(queues)))))
 		}
-		l.datagram(queue, buf[:n])
+		l.Sent.Add(int64(n))
+		l.datagram(queue, buf[:n], random)
 	}
 }
 
-func (l *Link) answers(far net.Conn, queue chan<- packet) {
+func (l *Link) answers(far net.Conn, queue chan<- packet, random *rand.Rand) {
 	defer close(queue)
 	buf := make([]byte, 1<<16)
 	for {
 		n, err := far.Read(buf)
 		if err == nil {
-			l.datagram(queue, buf[:n])
+			l.datagram(queue, buf[:n], random)
 		} else if !errors.Is(err, syscall.ECONNREFUSED) { // the server may come back
 			return
 		}
@@ -94,24 +125,17 @@ func (l *Link) answers(far net.Conn, queue chan<- packet) {
 
 // TCP is like UDP. It ends each connection nearby, so TCP pays neither for its handshake nor for slow start.
 func (l *Link) TCP(near net.Listener, server string) {
-	for {
-		client, err := near.Accept()
-		if err != nil {
-			return
-		}
-		defer client.Close()
-		far, err := net.Dial("tcp", server)
-		if err != nil {
-			continue
-		}
-		defer far.Close()
-		go l.stream(client, far)
-		go l.stream(far, client)
-	}
+	streams := Streams{Network: "tcp", Server: server, ToServer: l.stream, ToClient: l.stream}
+	streams.Serve(near)
 }
 
-func (l *Link) stream(from, to net.Conn) {
-	queue := delayed(func(b []byte) { _, _ = to.Write(b) }) // the other direction notices a failure
+func (l *Link) stream(to, from net.Conn) {
+	queue := make(chan packet, longQueue)
+	go l.readStream(from, queue)
+	deliver(queue, 0, func(b []byte) { _, _ = to.Write(b) }) // the other direction notices a failure
+}
+
+func (l *Link) readStream(from net.Conn, queue chan<- packet) {
 	defer close(queue)
 	buf := make([]byte, 1<<16)
 	for {

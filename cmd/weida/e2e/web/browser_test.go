@@ -142,7 +142,7 @@ func TestBrowser(t *testing.T) {
 		f.Kill()
 	}
 	udp := startFirewall(t, b.quic)
-	udp.closed.Store(true)
+	udp.Blocked.Store(true)
 	killAndBalance(forward(t, markup, "weida://"+b.key+"@"+udp.addr+"/q", b.via(front)), markup, "Reconnecting")
 	if got := page.eval(`document.title + document.querySelectorAll("td *").length`); got != "Live records0" {
 		t.Errorf("a record was taken for HTML: %s", got)

@@ -15,7 +15,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +23,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
 	"github.com/weir-agent/weir/internal/test/markdown"
+	"github.com/weir-agent/weir/internal/test/relay"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
@@ -187,35 +187,18 @@ func TestTokenFiles(t *testing.T) {
 	weidatest.Run(t, nil, "token", file).Want(t, 1, "", "is not a token")
 }
 
-// firewall relays UDP between one client and a server, unless it is closed.
+// firewall relays UDP to a server, unless it is blocked.
 type firewall struct {
-	addr   string
-	closed atomic.Bool
+	relay.Link
+	addr string
 }
 
 func startFirewall(t *testing.T, server string) *firewall {
-	to, err := net.ResolveUDPAddr("udp", server)
-	weidatest.Succeed(t, err)
-	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	weidatest.Succeed(t, err)
 	t.Cleanup(func() { conn.Close() })
 	f := &firewall{addr: conn.LocalAddr().String()}
-	go func() {
-		var client net.Addr
-		for packet := make([]byte, 1<<16); ; {
-			n, from, err := conn.ReadFrom(packet)
-			switch {
-			case err != nil:
-				return
-			case f.closed.Load():
-			case from.String() != server:
-				client = from
-				_, _ = conn.WriteTo(packet[:n], to)
-			case client != nil:
-				_, _ = conn.WriteTo(packet[:n], client)
-			}
-		}
-	}()
+	go f.UDP(conn, server)
 	return f
 }
 
@@ -274,7 +257,7 @@ func TestWeirUsesTCPWhileUDPIsBlocked(t *testing.T) {
 	testtier.Full(t)
 	b := startWebBroker(t, openQueue)
 	udp := startFirewall(t, b.quic)
-	udp.closed.Store(true)
+	udp.Blocked.Store(true)
 	consumer := weidatest.Start(t, nil, nil, "sub", "--queue", b.via(b.web))
 	f := forward(t, "", "weida://"+b.key+"@"+udp.addr+"/q", b.via(b.web))
 	flows := func(overTCP bool) {
@@ -294,10 +277,10 @@ func TestWeirUsesTCPWhileUDPIsBlocked(t *testing.T) {
 	f.AwaitText(f.Log, weidatest.Contains("Delivery is using its fallback"))
 	kill()
 	flows(true)
-	udp.closed.Store(false)
+	udp.Blocked.Store(false)
 	flows(false)
 	f.AwaitText(f.Log, weidatest.Contains(`"a condition has ended" condition=sink_fallback`))
-	udp.closed.Store(true) // with records in flight
+	udp.Blocked.Store(true) // with records in flight
 	flows(true)
 	kill()
 	flows(true)

@@ -123,7 +123,7 @@ func Run(ctx context.Context, dir string, b Binaries, c Case, limit time.Duratio
 		r.Took, r.SetAside = time.Since(began), st.Shards[0].Drain.DeadLettered
 		r.Arrived, r.Requests = script.counts()
 		if link != nil {
-			r.Arrived, r.Sent = int(st.Shards[0].Drain.Delivered), link.sent.Load()
+			r.Arrived, r.Sent = int(st.Shards[0].Drain.Delivered), link.Sent.Load()
 		}
 	}
 	return r, err
