@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -29,23 +30,29 @@ func newCompare(out io.Writer) *cobra.Command {
 	var c common
 	cmd := &cobra.Command{
 		Use:   "compare",
-		Short: "Compare weir with other systems configured for durability, skipping any that are not installed",
+		Short: "Compare weir with other systems configured for durability, skipping any that are missing or cannot start",
 	}
 	var other string
 	c.caseFlags(cmd)
 	cmd.Flags().StringVar(&other, "other", "", "second weir binary to compare")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		missing := map[string]error{}
-		err := c.runAndPrint(cmd, "compare: acks for durable records", c.compareCases(other, missing))
-		if err != nil || c.asJSON {
+		skipped := map[string]error{}
+		err := c.runAndPrint(cmd, "compare: acks for durable records", c.compareCases(other, skipped))
+		if err != nil {
 			return err
 		}
-		fmt.Fprintln(out)
+		notes := out
+		if c.asJSON {
+			notes = cmd.ErrOrStderr()
+		} else {
+			fmt.Fprintln(out)
+		}
 		for _, s := range append(c.servers(other), compare.Embedded()...) {
-			if missing[s.Name] != nil {
-				s.Setting = "skipped: " + missing[s.Name].Error()
+			if reason := skipped[s.Name]; reason != nil {
+				fmt.Fprintf(notes, "%s: skipped: %s\n", s.Name, strings.TrimSpace(reason.Error()))
+			} else if !c.asJSON {
+				fmt.Fprintf(out, "%s: %s\n", s.Name, s.Setting)
 			}
-			fmt.Fprintf(out, "%s: %s\n", s.Name, s.Setting)
 		}
 		return nil
 	}
@@ -71,14 +78,17 @@ func caseName(system string, l compare.Load) string {
 	return fmt.Sprintf("%s, %d records in flight each: %s", producers, l.InFlight, system)
 }
 
-// compareCases returns each load for each system. A case whose system is not installed notes that in missing.
-func (c *common) compareCases(other string, missing map[string]error) (cases []benchCase) {
+// compareCases returns each load for each system. A case whose system cannot run notes the reason in skipped.
+func (c *common) compareCases(other string, skipped map[string]error) (cases []benchCase) {
 	for _, l := range c.compareLoads() {
 		for _, s := range append(c.servers(other), compare.Embedded()...) {
 			run := func(ctx context.Context, dir string) (report.Sample, error) {
+				if skipped[s.Name] != nil { // a peer that hangs costs minutes at each try
+					return report.Sample{}, errSkipped
+				}
 				sample, err := compareOne(ctx, dir, s, l)
-				if errors.Is(err, compare.ErrMissing) {
-					missing[s.Name] = err
+				if errors.Is(err, compare.ErrMissing) || errors.Is(err, compare.ErrCannotStart) {
+					skipped[s.Name] = err
 					return sample, errSkipped
 				}
 				return sample, err

@@ -22,7 +22,7 @@ type System struct {
 	// Setting describes the configuration that makes its acks durable.
 	Setting string
 	// Start starts the system in an empty directory. The error wraps ErrMissing if it is not
-	// installed.
+	// installed, and ErrCannotStart if a peer exits or never listens.
 	Start func(ctx context.Context, dir string) (*Server, error)
 	// Producer returns the protocol state for a new connection.
 	Producer func() Producer
@@ -30,6 +30,9 @@ type System struct {
 
 // ErrMissing means that a system is not installed.
 var ErrMissing = errors.New("compare: not installed")
+
+// ErrCannotStart means that a peer is installed but does not run, as when it is too old for its setting.
+var ErrCannotStart = errors.New("compare: cannot start")
 
 // Producer speaks a system's protocol on one connection.
 type Producer interface {
@@ -59,6 +62,15 @@ func launch(ctx context.Context, dir, network, address, program string, args ...
 		return nil, err
 	}
 	return &Server{p.PID(), p.Stop, network, address}, nil
+}
+
+// launchPeer is like launch for a system other than weir, without which the comparison can go on.
+func launchPeer(ctx context.Context, dir, network, address, program string, args ...string) (*Server, error) {
+	server, err := launch(ctx, dir, network, address, program, args...)
+	if err != nil && !errors.Is(err, ErrMissing) {
+		return nil, fmt.Errorf("%w: %w", ErrCannotStart, err)
+	}
+	return server, err
 }
 
 // Load describes a workload.

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 )
@@ -46,7 +47,14 @@ func RunEmbedded(ctx context.Context, name, dir string, l Load) (load.Result, er
 	}
 	args = append(args, dir, strconv.Itoa(l.Connections), strconv.Itoa(l.InFlight), strconv.Itoa(l.Bytes),
 		fmt.Sprint(l.Duration.Seconds()))
-	r, err := load.RunProgram(exec.CommandContext(ctx, path, args...))
+	var complaint strings.Builder
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Stderr = &complaint
+	r, err := load.RunProgram(cmd)
+	if err != nil && r.Records == 0 {
+		return r, fmt.Errorf("%w: %w\n%s", ErrCannotStart, err, &complaint)
+	}
+	fmt.Fprint(os.Stderr, &complaint)
 	r.Elapsed = l.Duration
 	return r, err
 }

@@ -98,7 +98,7 @@ func (p *weirProducer) Reply(r *bufio.Reader) error {
 
 func startRedis(ctx context.Context, dir string) (*Server, error) {
 	sock := filepath.Join(dir, "redis.sock")
-	return launch(ctx, dir, "unix", sock, "redis-server", "--port", "0", "--unixsocket", sock, "--dir", dir,
+	return launchPeer(ctx, dir, "unix", sock, "redis-server", "--port", "0", "--unixsocket", sock, "--dir", dir,
 		"--save", "", "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0")
 }
 
@@ -145,7 +145,7 @@ func startNATS(ctx context.Context, dir string) (*Server, error) {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
-	return launch(ctx, dir, "tcp", "127.0.0.1:"+port, "nats-server", "-c", config)
+	return launchPeer(ctx, dir, "tcp", "127.0.0.1:"+port, "nats-server", "-c", config)
 }
 
 // nats publishes to a stream and receives acks on an inbox.
@@ -205,7 +205,7 @@ func startBeanstalkd(ctx context.Context, dir string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return launch(ctx, dir, "tcp", "127.0.0.1:"+port, "beanstalkd", "-l", "127.0.0.1", "-p", port, "-b", dir, "-f",
+	return launchPeer(ctx, dir, "tcp", "127.0.0.1:"+port, "beanstalkd", "-l", "127.0.0.1", "-p", port, "-b", dir, "-f",
 		"0")
 }
 
@@ -244,7 +244,7 @@ action(type="omfile" file="/dev/null")
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
-	return launch(ctx, dir, "tcp", "127.0.0.1:"+port, "rsyslogd", "-n", "-f", config, "-i",
+	return launchPeer(ctx, dir, "tcp", "127.0.0.1:"+port, "rsyslogd", "-n", "-f", config, "-i",
 		filepath.Join(dir, "rsyslogd.pid"))
 }
 

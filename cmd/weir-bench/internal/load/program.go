@@ -12,7 +12,9 @@ import (
 // nanoseconds and the record count. Result.Elapsed is the sum of the durations.
 func RunProgram(cmd *exec.Cmd) (Result, error) {
 	out := Result{Latency: NewHistogram()}
-	cmd.Stderr = os.Stderr
+	if cmd.Stderr == nil {
+		cmd.Stderr = os.Stderr
+	}
 	pipe, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
