@@ -46,10 +46,12 @@ type Process struct {
 	t testing.TB
 }
 
-// Start is like [launch.Start]. The process is killed when the test ends.
+// Start is like [launch.Start]. The process inherits no ignored SIGHUP or SIGINT, and is killed when the test ends.
 func Start(t testing.TB, cmd *exec.Cmd) *Process {
 	t.Helper()
+	restore := catchIgnoredSignals()
 	p, err := launch.Start(cmd)
+	restore()
 	if err != nil {
 		t.Fatal(err)
 	}
