@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -566,9 +566,7 @@ func TestVanishingPeers(t *testing.T) {
 // A corrupted stream ends in a Nack or a close, and does not affect other connections.
 func TestHostileStreams(t *testing.T) {
 	r := start(t, Config{FrameTimeout: 20 * time.Millisecond}, wab.Options{})
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 0))
+	rng := seedtest.Rand(t)
 	good := r.dial()
 	for range 200 {
 		p := r.dial()

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-agent/weir/internal/test/seedtest"
 )
 
 // party is a socket of this library or of libzmq.
@@ -304,7 +306,7 @@ func broadcast(t *testing.T, round string, publishers, subscribers []member) {
 
 // probe publishes until a subscription has taken effect, which ZeroMQ shows to a PUB socket in no other way.
 func probe(t *testing.T, publisher, subscriber member, prefix string) {
-	want := texts(fmt.Sprint(prefix, rand.Uint64()))
+	want := texts(fmt.Sprint(prefix, seedtest.Rand(t).Uint64()))
 	for ctx := bounded(t); ctx.Err() == nil; {
 		must(t, publisher.send(want))
 		for {

@@ -14,8 +14,8 @@ import weida
 checksum = hashlib.sha256()
 if sys.argv[1] == "send":
     with weida.Pusher(sys.argv[2]) as pusher, pusher.open() as writer:
-        for _ in range(int(sys.argv[3])):
-            part = random.randbytes(1 << 20)
+        for seed in range(int(sys.argv[3])):
+            part = random.Random(seed).randbytes(1 << 20)
             checksum.update(part)
             writer.write(part)
 else:

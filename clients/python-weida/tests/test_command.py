@@ -18,7 +18,7 @@ def test_requests_to_go(processes):
     _, url = processes.serve("--echo", "--allow", identity.fingerprint)
     with weida.Requester(url + "\n", identity=identity) as requester:
         for size in (0, 1, 65_536, 2_000_000):
-            body = random.randbytes(size)
+            body = random.Random(size).randbytes(size)
             reply = requester.request(body)
             assert (reply.body, reply.peer) == (body, weida.Identity.open(processes.directory / "identity").fingerprint)
 

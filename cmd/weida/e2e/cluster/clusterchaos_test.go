@@ -21,6 +21,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 )
 
 // network is a bridge with one network namespace per machine. It can drop packets between them.
@@ -179,6 +180,7 @@ func sides(layout string) func(pos, other int) bool {
 // partitions returns network faults. For three machines, it cuts every possible set of directed
 // links. For five, it makes several passes over the shapes, each in random order.
 func partitions(n *network, machines int) []fault {
+	random := seedtest.Rand(n.t)
 	var all []fault
 	add := func(shape string, links [][2]int) {
 		var names []string
@@ -202,12 +204,12 @@ func partitions(n *network, machines int) []fault {
 			}
 			add("", some)
 		}
-		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+		random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 		return all
 	}
 	for range 5 {
-		for _, i := range rand.Perm(len(shapes)) {
-			shape, pos := shapes[i], rand.Perm(machines)
+		for _, i := range random.Perm(len(shapes)) {
+			shape, pos := shapes[i], random.Perm(machines)
 			var cut [][2]int
 			for from := range machines {
 				for to := range machines {

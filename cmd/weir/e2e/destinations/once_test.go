@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,6 +21,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/natssink/natstest"
 	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
@@ -130,9 +130,7 @@ func (d *poweredDisk) mount(t *testing.T, image *vfstest.Disk) {
 // producer has retry code. Counted by the producers' own numbers, each destination has each event once.
 func TestStoredOnce(t *testing.T) {
 	launchtest.Missing(t, disktest.Available())
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seedtest.Rand(t)
 
 	db, nats := pgtest.Start(t, ""), natstest.Start(t, "")
 	db.Exec("CREATE TABLE weir_records (record_id text PRIMARY KEY, payload text NOT NULL)")

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
@@ -48,9 +48,7 @@ const sinkRounds = 12
 // in the server, exactly once if the server deduplicates.
 func sinkLedger(t *testing.T, e engine) {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seedtest.Rand(t)
 	moment := func() {
 		<-time.NewTimer(time.Duration(rng.IntN(80_000)) * time.Microsecond).C
 	}

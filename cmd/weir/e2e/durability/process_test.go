@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -20,6 +19,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/conformance"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
@@ -54,9 +54,7 @@ func TestKilledWithRetention(t *testing.T) {
 
 // killAtRandomMoments adds settings to the section [wab]. It returns the flags with which commands find the log.
 func killAtRandomMoments(t *testing.T, kills int, settings string) (flags []string, sent *ledger.Sent) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seedtest.Rand(t)
 	dir := filepath.Join(t.TempDir(), "data")
 	config := filepath.Join(t.TempDir(), "weir.toml")
 	layouts := weirtest.NewLayouts(t, kills)
@@ -69,7 +67,8 @@ func killAtRandomMoments(t *testing.T, kills int, settings string) (flags []stri
 		for range 2 {
 			wg.Go(func() { a.Produce(ctx, filepath.Join(dir, "weir.sock")) })
 		}
-		wg.Go(func() { a.ProduceInPieces(ctx, filepath.Join(dir, "weir.sock")) })
+		cuts := seedtest.Rand(t)
+		wg.Go(func() { a.ProduceInPieces(ctx, filepath.Join(dir, "weir.sock"), cuts) })
 		if i%4 == 0 { // enough producers for the poller to take over
 			for range 12 {
 				wg.Go(func() { a.ProduceOneByOne(ctx, filepath.Join(dir, "weir.sock")) })

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -22,6 +21,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
@@ -114,9 +114,7 @@ func TestSinkOutageDoesNotDelayOthers(t *testing.T) {
 // TestLedgerOfSeveralSinks kills weir at random moments while endpoints go up and down. Each
 // endpoint must end up with every acked record.
 func TestLedgerOfSeveralSinks(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
-	rng := rand.New(rand.NewPCG(seed, 1))
+	rng := seedtest.Rand(t)
 	ends := []*endpoint{newEndpoint(t), newEndpoint(t), newEndpoint(t)}
 	config := weirtest.SinkDrain
 	for i, e := range ends {

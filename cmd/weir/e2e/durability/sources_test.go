@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -24,6 +23,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
@@ -32,6 +32,7 @@ import (
 // succeeded must be delivered.
 func TestRequestsSurviveKills(t *testing.T) {
 	testtier.Smoke(t)
+	random := seedtest.Rand(t)
 	r := newRig(t, filepath.Join(t.TempDir(), "data"), "WEIR_SOURCE_HTTP_FORMAT=lines")
 	address := filepath.Join(r.SocketDir, "http.sock")
 	r.Env = append(r.Env, "WEIR_SOURCE_HTTP_LISTEN="+address)
@@ -41,10 +42,11 @@ func TestRequestsSurviveKills(t *testing.T) {
 	defer transport.CloseIdleConnections()
 	client := http.Client{Transport: transport}
 	mix := ledger.Mix{Text: true, Largest: 64 << 10}
+	cuts := seedtest.Rand(t)
 	// A request is sent in two chunks, with end between them.
 	send := func(names []string, end error) bool {
 		body := slices.Concat(ledger.Payload(names[0]), []byte("\n"), ledger.Payload(names[1]))
-		cut := rand.IntN(len(body))
+		cut := cuts.IntN(len(body))
 		chunks := io.MultiReader(bytes.NewReader(body[:cut]), iotest.ErrReader(end), bytes.NewReader(body[cut:]))
 		resp, err := client.Post("http://weir/", "text/plain", chunks)
 		if err != nil {
@@ -94,7 +96,7 @@ func TestRequestsSurviveKills(t *testing.T) {
 				}
 			})
 		}
-		for range 100 + rand.IntN(100) {
+		for range 100 + random.IntN(100) {
 			<-acked
 		}
 		r.End(syscall.SIGKILL)
@@ -131,6 +133,7 @@ func rotateLog(t *testing.T, path, to string, rename bool) {
 // TestLinesOfFilesSurviveKills writes and rotates a file while weir is killed and restarted.
 func TestLinesOfFilesSurviveKills(t *testing.T) {
 	testtier.Smoke(t)
+	random := seedtest.Rand(t)
 	logs := t.TempDir()
 	path := filepath.Join(logs, "app.log")
 	r := newRig(t, filepath.Join(t.TempDir(), "data"), "WEIR_SOURCE_FILE_PATHS="+path)
@@ -155,11 +158,11 @@ func TestLinesOfFilesSurviveKills(t *testing.T) {
 		rotateLog(t, path, fmt.Sprint(path, ".", last), last%2 == 0)
 	}
 	for range 6 {
-		write(50 + rand.IntN(500))
+		write(50 + random.IntN(500))
 		r.Start()
-		for range rand.IntN(4) {
-			write(1 + rand.IntN(500))
-			if rand.IntN(2) == 0 {
+		for range random.IntN(4) {
+			write(1 + random.IntN(500))
+			if random.IntN(2) == 0 {
 				rotate()
 				write(1)
 			}

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/relay"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -119,7 +120,8 @@ func fleetThroughKills(t *testing.T, form string) {
 		host, gateway := launchtest.TwoHosts(t)
 		f.must(host.Run("ip link set lo up"))
 		near := gateway.ListenUDP()
-		go (&relay.Link{Delay: 20 * time.Millisecond, Loss: 0.01}).UDP(near, front)
+		link := &relay.Link{Delay: 20 * time.Millisecond, Loss: 0.01, Seed: seedtest.Rand(t).Uint64()}
+		go link.UDP(near, front)
 		url := strings.Replace(overUDP, address, near.LocalAddr().String(), 1)
 		edges = append(edges, f.clone(host.Program(weirtest.Binary(t)),
 			launch.EdgeSettings(url)+"[source.otlp]\nlisten = ['127.0.0.1:4318']\n"))

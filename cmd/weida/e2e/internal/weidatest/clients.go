@@ -19,6 +19,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/weida"
 	queues "github.com/weir-agent/weir/weida/broker"
 )
@@ -71,6 +72,7 @@ type Clients struct {
 	requester *weida.Requester
 	id        *weida.Identity
 	urls      []string
+	random    *mathrand.Rand
 	sending   atomic.Bool
 	Large     atomic.Bool    // some messages have largeBytes
 	producing sync.WaitGroup // producers
@@ -96,7 +98,7 @@ func NewPipelineClients(
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &Clients{Ledger: new(Traffic), rt: rt, id: id}
+	c := &Clients{Ledger: new(Traffic), rt: rt, id: id, random: seedtest.Rand(t)}
 	for _, n := range nodes {
 		c.urls = append(c.urls, n.URL(into))
 	}
@@ -144,6 +146,9 @@ const (
 	attemptTimeout = 5 * time.Second
 )
 
+// newLabel returns a label for the ledger, from which the size and content of a message follow.
+func (c *Clients) newLabel() string { return fmt.Sprintf("%016x", c.random.Uint64()) }
+
 // produce sends messages one at a time.
 func (c *Clients) produce(ctx context.Context) {
 	for c.sending.Load() && ctx.Err() == nil {
@@ -151,9 +156,9 @@ func (c *Clients) produce(ctx context.Context) {
 		if c.Large.Load() {
 			mix.Largest = 1 << 20
 		}
-		name := mix.Name(rand.Text())
-		if c.Large.Load() && mathrand.IntN(largeEvery) == 0 {
-			name = mix.NameOfSize(rand.Text(), largeBytes)
+		name := mix.Name(c.newLabel())
+		if c.Large.Load() && c.random.IntN(largeEvery) == 0 {
+			name = mix.NameOfSize(c.newLabel(), largeBytes)
 		}
 		c.paused.RLock()
 		c.send(ctx, name, func() {})
@@ -169,7 +174,7 @@ func (c *Clients) InsideBodies(t *testing.T, fault func()) {
 	defer close(resume)
 	var pausing atomic.Int64
 	for i := range producers {
-		name := ledger.Mix{}.NameOfSize(rand.Text(), 32<<10*(1+i%2)+1)
+		name := ledger.Mix{}.NameOfSize(c.newLabel(), 32<<10*(1+i%2)+1)
 		pause := sync.OnceFunc(func() {
 			pausing.Add(1)
 			<-resume
@@ -216,14 +221,14 @@ func (c *Clients) attempt(ctx context.Context, id string, body []byte, pause fun
 	defer reply.Close()
 	defer request.Cancel()
 
-	cut := min(mathrand.IntN(2*len(body)), len(body))
+	cut := min(c.random.IntN(2*len(body)), len(body))
 	if _, err := request.Write(body[:cut]); err != nil {
 		return false
 	}
 	limit.Stop()
 	pause()
 	limit.Reset(attemptTimeout)
-	if mathrand.IntN(cancelEvery) == 0 {
+	if c.random.IntN(cancelEvery) == 0 {
 		cancel() // so Finish must fail
 	} else if _, err := request.Write(body[cut:]); err != nil {
 		return false

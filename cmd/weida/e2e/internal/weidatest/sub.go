@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"io"
 	"math"
-	"math/rand/v2"
 	"os/exec"
 	"slices"
 	"testing"
@@ -49,7 +48,7 @@ func (c *Clients) runSub(sub *exec.Cmd) (written int, err error) {
 	if err := sub.Start(); err != nil {
 		return 0, err
 	}
-	written = c.readMessages(output, 50+rand.IntN(200))
+	written = c.readMessages(output, 50+c.random.IntN(200))
 	c.awaitConfirms(500) // its share of these fills the pipe
 	_ = sub.Process.Kill()
 	written += c.readMessages(output, math.MaxInt)

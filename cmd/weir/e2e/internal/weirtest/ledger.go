@@ -84,16 +84,16 @@ func (a *Feeder) ProduceOneByOne(ctx context.Context, socket string) {
 
 // ProduceInPieces pauses inside each frame until ctx is done, and abandons one frame in four there. The ledger
 // does not know an abandoned record, so no part of it may arrive.
-func (a *Feeder) ProduceInPieces(ctx context.Context, socket string) {
+func (a *Feeder) ProduceInPieces(ctx context.Context, socket string, random *rand.Rand) {
 	c := weir.New(weir.Options{Path: socket})
 	defer c.Close()
 	pause := func() { _ = c.Health(ctx) } // a round trip, during which the daemon reads the first piece
-	for ctx.Err() == nil && a.pushInPieces(ctx, socket, pause) {
+	for ctx.Err() == nil && a.pushInPieces(ctx, socket, random, pause) {
 	}
 }
 
 // pushInPieces pushes one record on a new connection, and reports whether the daemon was there.
-func (a *Feeder) pushInPieces(ctx context.Context, socket string, pause func()) bool {
+func (a *Feeder) pushInPieces(ctx context.Context, socket string, random *rand.Rand, pause func()) bool {
 	conn, err := net.Dial("unix", socket)
 	if err != nil {
 		return false
@@ -103,10 +103,10 @@ func (a *Feeder) pushInPieces(ctx context.Context, socket string, pause func()) 
 
 	name := a.Mix.Name(fmt.Sprint("record ", a.next.Add(1)))
 	push := frame.Append(nil, frame.Push, record.Durable, ledger.Payload(name))
-	cut := 1 + rand.IntN(len(push)-1)
+	cut := 1 + random.IntN(len(push)-1)
 	_, _ = conn.Write(push[:cut]) // after a failure, no ack comes
 	pause()
-	if rand.IntN(4) == 0 {
+	if random.IntN(4) == 0 {
 		return true
 	}
 	a.Send(name)
