@@ -34,8 +34,10 @@ type bug struct {
 	suites []string
 }
 
-// findBugs returns every bug that can be planted in the targets.
-func findBugs(targets []target) ([]bug, error) {
+// findBugs returns every bug that can be planted in the risky calls of all targets, and in the decisions of
+// those in the second list.
+func findBugs(risky, decisions []target) ([]bug, error) {
+	targets := slices.Concat(risky, decisions)
 	fset := token.NewFileSet()
 	imports, err := newImporter(fset, targets)
 	if err != nil {

@@ -9,10 +9,14 @@ import (
 	"crypto/sha256"
 	"flag"
 	"fmt"
+	"go/build"
 	"os"
+	"os/exec"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 )
 
 // A target is a package that gets bugs.
@@ -70,6 +74,7 @@ type options struct {
 	skip, count uint
 	only        *regexp.Regexp
 	list        bool
+	added       string
 }
 
 func main() {
@@ -79,6 +84,7 @@ func main() {
 	flag.UintVar(&o.skip, "skip", 0, "leave out this many bugs first, to continue an earlier draw")
 	flag.TextVar(o.only, "only", regexp.MustCompile(""), "draw from the bugs whose name matches this `expression`")
 	flag.BoolVar(&o.list, "list", false, "print the bugs, and run no tests")
+	flag.StringVar(&o.added, "added", "", "draw from every decision in the files that these `commits` added, as in A..B")
 	flag.Parse()
 	if err := run(o); err != nil {
 		fmt.Fprintln(os.Stderr, "plant:", err)
@@ -87,7 +93,7 @@ func main() {
 }
 
 func run(o options) error {
-	all, err := findBugs(slices.Concat(targets, decisions))
+	all, err := possibleBugs(o)
 	if err != nil {
 		return err
 	}
@@ -114,6 +120,37 @@ func run(o options) error {
 	fmt.Printf("of %d possible bugs, %d failed a test, %d hung one, and %d survived\n",
 		len(all), counts[failed], counts[hung], counts[survived])
 	return nil
+}
+
+func possibleBugs(o options) ([]bug, error) {
+	if o.added == "" {
+		return findBugs(targets, decisions)
+	}
+	names, err := exec.Command("git", "diff", "--name-only", "--find-renames", "--diff-filter=A", o.added, "--",
+		"*.go", ":!*_test.go", ":!*test/*", ":!*testdata/*", ":!cmd/weir-bench").Output()
+	if err != nil {
+		return nil, fmt.Errorf("list the files that %s added: %w", o.added, err)
+	}
+	var files []target
+	for name := range strings.FieldsSeq(string(names)) {
+		// A file may have been deleted since, or need a build tag.
+		if isBuilt, _ := build.Default.MatchFile(path.Split(name)); isBuilt {
+			files = append(files, target{name, suitesOf(path.Dir(name))})
+		}
+	}
+	return findBugs(nil, files)
+}
+
+// suitesOf returns a package and, if it is internal, the one that owns it. It leaves out those without tests.
+func suitesOf(dir string) []string {
+	if dir == "weida" {
+		return []string{dir, "weida/queue"} // which tests the subscriber against a broker
+	}
+	owner, _, _ := strings.Cut(dir, "/internal/")
+	return slices.DeleteFunc(slices.Compact([]string{dir, owner}), func(suite string) bool {
+		tests, _ := filepath.Glob(suite + "/*_test.go") // the pattern is valid
+		return len(tests) == 0
+	})
 }
 
 // draw orders bugs by a hash of their names, so that a change to the code leaves most of a draw alone.
