@@ -16,6 +16,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // filesWith searches the bytes of the data directory.
@@ -39,6 +40,7 @@ func (s *site) filesWith(text string) (names []string) {
 }
 
 func TestErasureLeavesNoBytes(t *testing.T) {
+	testtier.Smoke(t)
 	for name, c := range map[string]struct {
 		retention string
 		sinks     map[string][]string
