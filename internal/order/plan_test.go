@@ -51,3 +51,25 @@ func TestSettingsAndAbilitiesBecomeRules(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyOneOrderedSenderGetsSmallBatches(t *testing.T) {
+	hub := sinks.Abilities{
+		InOrder: true,
+		Stream:  func(*record.Record) sinks.Stream { return sinks.Stream{} },
+		Sender:  func(*record.Record) string { return "" },
+	}
+	for name, tc := range map[string]struct {
+		able     sinks.Abilities
+		settings Settings
+		want     bool
+	}{
+		"no order":             {sinks.Abilities{}, Settings{}, false},
+		"one sender":           {sinks.Abilities{InOrder: true}, Settings{}, true},
+		"a hub":                {hub, Settings{}, false},
+		"a hub with one batch": {hub, Settings{MaxInFlight: 1}, true},
+	} {
+		if got := NewPlan(tc.able, tc.settings).SmallBatches; got != tc.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

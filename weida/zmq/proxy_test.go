@@ -100,3 +100,22 @@ func TestAProxyRefusesSocketsThatCannotWork(t *testing.T) {
 	wantError(t, Proxy(ctx, socket("PULL"), socket("PUSH"), nil, socket("PUB")), "cannot receive")
 	wantError(t, Proxy(ctx, socket("PULL"), socket("PUSH"), nil, nil), "context canceled")
 }
+
+func TestAPauseRepeatsNoMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		frontend, producer := inproc(t, "PULL", Options{}, "PUSH", Options{})
+		backend, consumer := inproc(t, "PUSH", Options{}, "PULL", Options{})
+		capture, witness := inproc(t, "PUSH", Options{}, "PULL", Options{})
+		control, operator := inproc(t, "PAIR", Options{}, "PAIR", Options{})
+		ended := startProxy(t, frontend.Socket, backend.Socket, capture.Socket, control.Socket)
+		producer.say("once")
+		consumer.expect("once")
+		witness.expect("once")
+		operator.say("PAUSE")
+		operator.say("RESUME")
+		operator.say("TERMINATE")
+		must(t, <-ended)
+		expectNothing(t, consumer)
+		expectNothing(t, witness)
+	})
+}

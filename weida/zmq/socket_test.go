@@ -430,3 +430,19 @@ func TestBindReplacesOnlyAnAbandonedSocketFile(t *testing.T) {
 	must(t, l.Close())
 	pull.bind("ipc://" + path)
 }
+
+func TestAQueuedRequestFailsWhenItsClientIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		queued := make(chan struct{})
+		refuse := func(Peer) error {
+			<-queued
+			return errors.New("unknown")
+		}
+		_, client := inproc(t, "REP", Options{Authorize: refuse}, "REQ", Options{})
+		client.say("question")
+		close(queued)
+		if _, err := client.receive(patience); !errors.Is(err, ErrRefused) {
+			t.Errorf("got %v, want ErrRefused", err)
+		}
+	})
+}
