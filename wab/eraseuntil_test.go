@@ -40,6 +40,7 @@ func TestEraseWaitsForALaterSegmentOnlyIfItsFileWasReused(t *testing.T) {
 			limited, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			err := log.Erase(limited, until)
+			synctest.Wait() // sealing renames the later segment, which a search could then miss
 			if left := diskHas(t, disk, secret); (err != nil) != reused || left != reused || !diskHas(t, disk, later) {
 				t.Errorf("reused %t: Erase returns %v; the secret is left: %t", reused, err, left)
 			}
