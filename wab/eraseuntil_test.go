@@ -25,8 +25,12 @@ func TestEraseWaitsForALaterSegmentOnlyIfItsFileWasReused(t *testing.T) {
 					t.Fatalf("append: %v", err)
 				}
 			}
-			for range 6 {
-				store(bytes.Repeat(secret, 10<<10))
+			// The first round leaves spare files, and the second has the next segment made from one.
+			for _, segments := range []int{4, 1} {
+				for range segments {
+					store(bytes.Repeat(secret, 10<<10))
+				}
+				advance(time.Second)
 				s.Confirm(s.Stats().Committed, nil)
 				advance(time.Second)
 			}
