@@ -6,6 +6,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"maps"
@@ -144,6 +145,10 @@ func documentedSink(title, kind string, section map[string]any) pairSink {
 		t.Cleanup(server.Close)
 		if section["token_file"] != nil {
 			section["token_file"] = sinktest.File(t, "secret")
+		}
+		if section["signing_secret_file"] != nil {
+			secret := "whsec_" + base64.StdEncoding.EncodeToString([]byte(signingKey))
+			section["signing_secret_file"] = sinktest.File(t, secret)
 		}
 		if !sinkURL.MatchString(fmt.Sprint(section["url"])) {
 			t.Fatalf("cannot redirect %v to the test's server", section["url"])

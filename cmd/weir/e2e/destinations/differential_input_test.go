@@ -19,6 +19,7 @@ var realisticLines = []string{
 	`{"message":"ECS @","container":{"id":"3f2a","name":"app"},"log":{"level":"info"},"tags":["a","b"]}`,
 	`{"message": "paid @", "name": null, "price": 19.90, "ratio": 1.0, "note": "Zo\u00eb said \"<hi>\"\n"}`,
 	`2026-01-02 03:04:05,123 WARNING shop.cart Größe 日本語	C:\temp @`,
+	`{"order":"INV/7","type":"order.paid","message":"webhook @"}`,
 	`{"message":"` + unwanted + ` @"}`,
 }
 

@@ -5,6 +5,9 @@ package destinations
 import (
 	"bytes"
 	"compress/gzip"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -64,6 +67,7 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	if err != nil {
 		r.t.Errorf("%s: %v", request.URL, err)
 	}
+	maskValidSignature(request.Header, body)
 	head := requestHead(request)
 	request.Header.Del("Accept-Encoding")
 	answer := httptest.NewRecorder()
@@ -87,6 +91,19 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	maps.Copy(w.Header(), answer.Header())
 	w.WriteHeader(answer.Code)
 	w.Write(answer.Body.Bytes())
+}
+
+// signingKey is that of every sink that signs its requests.
+const signingKey = "the key of the differential test"
+
+// maskValidSignature hides what depends on the time of the attempt. A wrong signature stays, and is a difference.
+func maskValidSignature(header http.Header, body string) {
+	mac := hmac.New(sha256.New, []byte(signingKey))
+	fmt.Fprintf(mac, "%s.%s.%s", header.Get("Webhook-Id"), header.Get("Webhook-Timestamp"), body)
+	if header.Get("Webhook-Signature") == "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)) {
+		header.Set("Webhook-Signature", "valid")
+		header.Set("Webhook-Timestamp", "*")
+	}
 }
 
 var weirVersion = regexp.MustCompile(`weir/[^ "]+`)
