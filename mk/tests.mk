@@ -12,6 +12,9 @@ SENDERS := ./sources/httpsource/sendertest
 # The race detector is ten times slower, so it runs where goroutines share state.
 RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
 	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/...
+# CI takes the path of a record, without the optional sinks: compiling their libraries again would take minutes.
+RACY_CORE := -tags $(NO_SINKS) ./drain/... ./wab ./ingest ./clients/go ./sinks/filesink ./sinks/internal/flow \
+	./weida/broker ./cmd/weir/internal/daemon
 CLUSTER := ./weida/cluster/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.
@@ -50,7 +53,7 @@ tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -
 
 ##@ More tests
 .PHONY: test-short test-all test-others test-full test-packages test-weida test-race test-cluster test-32bit \
-	test-wine test-vectors test-extended test-macos test-drain test-race-build clients
+	test-wine test-vectors test-extended test-macos test-drain test-race-core test-race-build clients
 
 test-short: go-version ## run the quick tests, without the end-to-end tests
 	$(GO) test -short $(call except,$(WEIR_E2E) $(WEIDA_E2E))
@@ -79,17 +82,19 @@ test-packages: go-version
 test-weida:
 	$(TEST) -tags browser -p 1 $(WEIDA_E2E)
 
-test-race test-race-build test-cluster test-brokers test-servers: export CGO_ENABLED = 1
 test-race: ## run the quick tests of the concurrent packages under the race detector
 	@$(call report,race) $(TEST) -json -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
 	@$(call report,race-one-thread) $(TEST) -json -race -short -cpu 1 $(ONE_THREAD)
 
-test-cluster: ## test the cluster code under the race detector
-	@$(call report,cluster) $(TEST) -json -race -tags cluster $(CLUSTER)
+test-race-core test-race-build: export CGO_ENABLED = 1
+test-race-core: ## run the part of test-race that CI runs
+	@$(call report,race) $(TEST) -json -race -short $(RACY_CORE)
 
-test-race-build: # compile what test-race and test-cluster run
-	GOGC=400 $(GO) list -race -test -export $(RACY) >/dev/null
-	GOGC=400 $(GO) list -race -test -export -tags cluster $(CLUSTER) >/dev/null
+test-race-build: # compile what test-race-core runs
+	GOGC=400 $(GO) list -race -test -export $(RACY_CORE) >/dev/null
+
+test-cluster: ## test the cluster code under the race detector (SHORT=1: without it)
+	@$(call report,cluster) $(TEST) -json $(if $(SHORT),,-race) -tags cluster $(CLUSTER)
 
 # The FUSE library has no 32-bit build, which leaves out disktest.
 test-32bit: export CGO_ENABLED = 0

@@ -24,7 +24,7 @@ const (
 // smokeTests has the names of the top-level tests that have called Smoke.
 var smokeTests sync.Map
 
-// Extended leaves a test to CI, which includes the race detector. It marks a test that takes seconds.
+// Extended leaves a test to CI and to the race detector. It marks a test that takes seconds.
 func Extended(t testing.TB) {
 	t.Helper()
 	if !Race() {
