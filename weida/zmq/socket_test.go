@@ -444,5 +444,8 @@ func TestAQueuedRequestFailsWhenItsClientIsRefused(t *testing.T) {
 		if _, err := client.receive(patience); !errors.Is(err, ErrRefused) {
 			t.Errorf("got %v, want ErrRefused", err)
 		}
+		if err := client.send(texts("again")); !errors.Is(err, ErrRefused) {
+			t.Errorf("the request is still pending: %v", err)
+		}
 	})
 }

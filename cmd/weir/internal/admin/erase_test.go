@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 )
@@ -33,6 +34,18 @@ func TestAnErasureGetsTheBoundsOfItsRequest(t *testing.T) {
 		mux.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/api/v1/erase?"+c.query, nil))
 		if response.Code != c.status || call != c.call {
 			t.Errorf("%s: got %d after %q, want %d after %q", c.query, response.Code, call, c.status, c.call)
+		}
+	}
+}
+
+func TestAPreviewGetsTheBoundOfItsRequest(t *testing.T) {
+	mux := http.NewServeMux()
+	Options{PreviewErase: func(until time.Time) (Erasure, error) { return Erasure{Newest: until}, nil }}.eraseRoutes(mux)
+	for until, status := range map[string]int{"2026-01-02T03:04:05Z": http.StatusOK, "soon": http.StatusBadRequest} {
+		response := httptest.NewRecorder()
+		mux.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/api/v1/erase/preview?until="+until, nil))
+		if response.Code != status || !strings.Contains(response.Body.String(), until) {
+			t.Errorf("%s: got %d and %s", until, response.Code, response.Body)
 		}
 	}
 }
