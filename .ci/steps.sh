@@ -7,12 +7,12 @@ for tool in go python3 make gcc cmake node npm mvn java cargo; do
 done
 
 times=$(mktemp)
-log=$(mktemp)
+logs=$(mktemp -d)
 print_times() {
 	printf '\n%6s %6s  %s\n' wall CPU step
 	awk -F '\t' '{ printf "%4d s %4d s  %s\n", $1, $2 + $3, $4 }' "$times"
 	printf '%4d s %6s  in all\n' $SECONDS ''
-	rm -f "$times" "$log"
+	rm -rf "$times" "$logs"
 }
 trap print_times EXIT
 
@@ -29,19 +29,24 @@ step() ( # COMMAND...
 )
 
 # Starts a step that takes the CPU time which the next steps leave while they wait.
-start_behind() { # COMMAND...
+declare -A behind # process ids by name
+start_behind() { # NAME COMMAND...
 	set -m # gives it a process group
-	step "$@" >"$log" 2>&1 </dev/null &
-	behind=$!
+	step "${@:2}" >"$logs/$1" 2>&1 </dev/null &
+	behind[$1]=$!
 	set +m
 }
-finish_behind() {
+finish() { # NAME
 	local status=0
-	wait "$behind" || status=$?
-	cat "$log"
+	wait "${behind[$1]}" || status=$?
+	unset "behind[$1]"
+	cat "$logs/$1"
 	return $status
 }
 abandon() {
-	kill -- "-$behind" 2>/dev/null || true
+	local group
+	for group in "${behind[@]}"; do
+		kill -- "-$group" 2>/dev/null || true
+	done
 	exit 1
 }

@@ -53,7 +53,7 @@ tagged = -skip "^($$($(GO) test -vet=off -list ^Test $(1) | grep ^Test | paste -
 
 ##@ More tests
 .PHONY: test-short test-all test-others test-full test-packages test-weida test-race test-cluster test-32bit \
-	test-wine test-vectors test-extended test-macos test-drain test-race-core test-race-build clients
+	test-wine test-vectors test-extended test-macos test-drain test-race-core clients
 
 test-short: go-version ## run the quick tests, without the end-to-end tests
 	$(GO) test -short $(call except,$(WEIR_E2E) $(WEIDA_E2E))
@@ -86,12 +86,9 @@ test-race: ## run the quick tests of the concurrent packages under the race dete
 	@$(call report,race) $(TEST) -json -race -short $(filter-out $(shell $(GO) list $(ONE_THREAD)),$(shell $(GO) list $(RACY)))
 	@$(call report,race-one-thread) $(TEST) -json -race -short -cpu 1 $(ONE_THREAD)
 
-test-race-core test-race-build: export CGO_ENABLED = 1
+test-race-core: export CGO_ENABLED = 1
 test-race-core: ## run the part of test-race that CI runs
 	@$(call report,race) $(TEST) -json -race -short $(RACY_CORE)
-
-test-race-build: # compile what test-race-core runs
-	GOGC=400 $(GO) list -race -test -export $(RACY_CORE) >/dev/null
 
 test-cluster: ## test the cluster code under the race detector (SHORT=1: without it)
 	@$(call report,cluster) $(TEST) -json $(if $(SHORT),,-race) -tags cluster $(CLUSTER)
