@@ -667,6 +667,8 @@ func Certificate(t testing.TB) tls.Certificate {
 	if err != nil {
 		t.Fatal(err)
 	}
-	template := x509.Certificate{Subject: pkix.Name{CommonName: "transporttest"}, KeyUsage: x509.KeyUsageDigitalSignature}
+	template := x509.Certificate{
+		Subject: pkix.Name{CommonName: "transporttest"}, KeyUsage: x509.KeyUsageDigitalSignature,
+	}
 	return certtest.IssueForKey(t, nil, template, private).TLS()
 }

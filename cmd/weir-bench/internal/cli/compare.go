@@ -30,7 +30,7 @@ func newCompare(out io.Writer) *cobra.Command {
 	var c common
 	cmd := &cobra.Command{
 		Use:   "compare",
-		Short: "Compare weir with other systems configured for durability, skipping any that are missing or cannot start",
+		Short: "Compare weir with other systems configured for durability, skipping any that cannot start",
 	}
 	var other string
 	c.caseFlags(cmd)

@@ -40,7 +40,8 @@ func TestAReplaySendsOnlyTheRecordsOfItsRoutes(t *testing.T) {
 		r.storeFrom(2, 3)
 		routes := config.FirstNumbers()
 		table := map[config.Route]config.Routing{routes[1]: config.Unrouted, routes[2]: config.Elsewhere}
-		o := Options{Data: r.disk, Path: r.path, Routing: func(route config.Route) config.Routing { return table[route] }}
+		o := Options{Data: r.disk, Path: r.path}
+		o.Routing = func(route config.Route) config.Routing { return table[route] }
 
 		plan := r.plan(o)
 		r.want(plan, "", ours)
@@ -77,11 +78,13 @@ func TestAReplaySkipsWhatASinkGainedLater(t *testing.T) {
 			if hasGaps {
 				counted.Gaps = 1
 			}
-			cursor := cursorfile.State{Next: end(), Routes: []cursorfile.Route{{Source: 0}, {Source: 1}}, Note: counted.Note()}
+			cursor := cursorfile.State{Next: end(), Note: counted.Note()}
+			cursor.Routes = []cursorfile.Route{{Source: 0}, {Source: 1}}
 			r.storeFrom(2, 5)
 
 			everything := func(config.Route) config.Routing { return config.Routed }
-			plan, err := selectRecords(r.Context(), Options{Data: r.disk, Path: r.path, Sink: "api", Routing: everything})
+			o := Options{Data: r.disk, Path: r.path, Sink: "api", Routing: everything}
+			plan, err := selectRecords(r.Context(), o)
 			r.must(err)
 			plan.shards[0].past = pastRoutesOf(cursor)
 			plan.findGained(r.Context())
