@@ -93,7 +93,8 @@ func (s *session) admit(b batch) {
 	added := &slot{end: b.end, skipped: b.skipped, changes: b.changes}
 	ahead := s.takenAhead(b)
 	s.read = last(s.read, b.end)
-	for of, records := range b.streams {
+	for _, part := range b.streams {
+		of, records := part.of, part.items
 		p := &piece{items: s.keys.track(s.unfinished(records).without(ahead)), slot: added, lane: s.laneOf(of)}
 		added.memory += p.size().Bytes + p.len()*recordOverhead
 		s.replace(nil, p)

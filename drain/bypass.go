@@ -160,9 +160,9 @@ func (s *session) lookAhead(now time.Time) {
 	}
 	present := map[stream]bool{}
 	a.skipped = nil
-	for of, l := range s.lanes {
+	for _, l := range s.lanes {
 		if l.present() {
-			present[of] = true
+			present[l.stream] = true
 			a.skipped = append(a.skipped, l)
 		}
 	}

@@ -59,13 +59,18 @@ func (l *loop) call(t *pace.Ticket, b sinks.Batch, rule order.Rule, finish func(
 	to := l.drain.to
 	ctx, cancel := context.WithCancelCause(l.sinkCtx)
 	c := &call{Ticket: t, loop: l, records: len(b.Records), rule: rule, cancel: cancel, finish: finish}
-	c.watchdog = time.AfterFunc(l.opts.SinkTimeout, func() { l.post(c.watch) })
+	turn, watchdog := l.drain.turns.Join(), l.drain.turns.Join()
+	c.watchdog = time.AfterFunc(l.opts.SinkTimeout, func() {
+		watchdog.Wait()
+		l.post(c.watch)
+	})
 	l.calls[c] = true
 	l.worker.meter.update(func(st *ShardStats) { st.Attempts++ })
 	b.Monitor = c
 	b.Serial = to.serial()
 	b.KeepOrder = rule.StopsAtFailure()
 	l.wg.Go(func() {
+		turn.Wait()
 		var out []sinks.Outcome
 		defer func() {
 			if v := recover(); v != nil {

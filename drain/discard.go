@@ -34,7 +34,7 @@ func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, e
 		to := w.origin.newest(int64(share*float64(keepBytes)), stats[i].Committed)
 		r := &discardRequest{to: to, result: make(chan error, 1)}
 		select {
-		case w.discards <- r:
+		case w.discards <- func() { w.discarding = r }:
 		case <-ctx.Done():
 			return records, errors.Join(err, ctx.Err())
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 )
@@ -36,6 +37,7 @@ type Drain struct {
 	pacer     *pacer
 	parking   *parking
 	lingering *lingering
+	turns     turn.Scheduler
 	paused    atomic.Bool
 	ran       atomic.Bool
 }
@@ -46,11 +48,16 @@ const requeueWorker = -1
 // New validates opts and returns a drain that is idle until Run is called. The caller still owns
 // the shards, the sink and the store, and closes them after Run returns.
 func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Options) (*Drain, error) {
+	return newDrain(shards, sink, dead, opts, nil)
+}
+
+func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Options, turns turn.Scheduler,
+) (*Drain, error) {
 	filled, err := opts.fill()
 	if err != nil {
 		return nil, err
 	}
-	d := &Drain{opts: filled, dead: dead, lingering: newLingering()}
+	d := &Drain{opts: filled, dead: dead, lingering: newLingering(), turns: turns}
 	d.to = newDestination(sink, &d.opts, opts.MaxInFlight)
 	d.pacer = &pacer{pace: pace.New(d.to.limits(&d.opts))}
 	d.parking = &parking{retrier: newWorker(d, requeueWorker), capacity: maxScheduled}
@@ -60,8 +67,8 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 		w := &shardWorker{
 			worker:   newWorker(d, st.Shard),
 			origin:   &shardOrigin{shard: cursorOf(s), number: st.Shard, dead: dead, opts: &d.opts, lingering: d.lingering},
-			asides:   make(chan *asideRequest),
-			discards: make(chan *discardRequest),
+			asides:   make(chan func()),
+			discards: make(chan func()),
 		}
 		w.meter.stats.Confirmed = st.Confirmed
 		w.meter.stats.Read = st.Confirmed

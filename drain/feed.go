@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -23,15 +24,20 @@ type batch struct {
 	// earlier counts the records before end that an earlier run has finished.
 	earlier int
 	// streams has the records by stream, and changes counts the neighbors that differ in it.
-	streams map[stream]items
+	streams []streamItems
 	changes int
+}
+
+type streamItems struct {
+	of    stream
+	items items
 }
 
 // sortByStream sets b.streams and b.changes.
 func (b *batch) sortByStream(to *destination) {
 	if !to.hasStreams() {
 		only := to.onlyStream()
-		b.streams = map[stream]items{only: to.keys.withKeys(b.items, only)}
+		b.streams = []streamItems{{only, to.keys.withKeys(b.items, only)}}
 		return
 	}
 	indexes := map[stream][]int{}
@@ -41,12 +47,14 @@ func (b *batch) sortByStream(to *destination) {
 		if i > 0 && of != previous {
 			b.changes++
 		}
+		if indexes[of] == nil {
+			b.streams = append(b.streams, streamItems{of: of})
+		}
 		indexes[of] = append(indexes[of], i)
 		previous = of
 	}
-	b.streams = map[stream]items{}
-	for of, some := range indexes {
-		b.streams[of] = to.keys.withKeys(b.pick(some), of)
+	for i, s := range b.streams {
+		b.streams[i].items = to.keys.withKeys(b.pick(indexes[s.of]), s.of)
 	}
 }
 
@@ -63,6 +71,7 @@ type feed interface {
 // of the previous run.
 type shardFeed struct {
 	number    int
+	turn      turn.Turn
 	opts      *Options
 	lingering *lingering
 	reader    *shardReader
@@ -92,6 +101,7 @@ func (f *shardFeed) next(ctx context.Context) (batch, error) {
 
 func (f *shardFeed) await(ctx context.Context) (batch, error) {
 	for {
+		f.turn.Wait()
 		b, err := f.cut(ctx)
 		if err != nil || len(b.records) > 0 {
 			return b, err
@@ -204,11 +214,14 @@ func (f *shardFeed) linger(ctx context.Context, b batch, size int) (batch, error
 	defer f.lingering.onEnd(b.records[0].Appended, cancel)()
 	for due.Err() == nil && f.hasSpace(&b, size) {
 		nextPoll := time.Now().Add(min(f.opts.Linger/lingerPolls, maxPollInterval))
-		if err := f.reader.Wait(due); err != nil {
+		err := f.reader.Wait(due)
+		f.turn.Wait()
+		if err != nil {
 			break
 		}
 		if early := time.Until(nextPoll); early > 0 {
 			sleep(due, early)
+			f.turn.Wait()
 		}
 		if err := f.fill(&b, &size); err != nil {
 			break // the next batch will hit the error again

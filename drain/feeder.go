@@ -67,7 +67,7 @@ func (s *session) feedWhile(ctx context.Context, f feed, matches func(*batch) bo
 		b.sortByStream(s.drain.to)
 		matched := matches(&b)
 		select {
-		case s.batches <- b:
+		case s.batches <- func() { s.admit(b) }:
 		case <-ctx.Done():
 		}
 		if !matched {

@@ -2,10 +2,12 @@ package drain
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -224,7 +226,7 @@ func (s *session) tendBlockedKeys(now time.Time) time.Time {
 	// Only delivery makes gaps. They count as passing, because the horizon does not survive a restart.
 	manyGaps := len(s.finished) >= maxGaps/2
 	free, passed := map[*lane][]order.ID{}, map[*lane][]order.ID{}
-	for key, l := range k.blocked {
+	for key, l := range turn.Sorted(s.drain.turns, maps.All(k.blocked), k.queues.Compare) {
 		letter, inStore := s.drain.parking.firstInStore(l.Lane, key)
 		switch {
 		case !inStore:
@@ -241,7 +243,8 @@ func (s *session) tendBlockedKeys(now time.Time) time.Time {
 	// Each deferral costs two syncs, so a trickle of records is collected for a while.
 	roomIsNeeded := manyGaps || k.held >= s.opts.BatchRecords || k.full()
 	if roomIsNeeded || !now.Before(k.deferAt) {
-		for l, keys := range passed {
+		byLane := func(a, b *lane) int { return a.Compare(b.Lane) }
+		for l, keys := range turn.Sorted(s.drain.turns, maps.All(passed), byLane) {
 			s.deferKeys(l, keys, now)
 		}
 	}

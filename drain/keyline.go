@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/schedule"
+	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
@@ -190,7 +191,7 @@ func (r *retrier) checkLines(now time.Time) time.Time {
 	r.linesCheckAt = now.Add(lineCheckInterval)
 	inLog := r.drain.unfinishedInLog()
 	for _, l := range r.parking.lanes {
-		for key, line := range l.lines.All() {
+		for key, line := range turn.Sorted(r.drain.turns, l.lines.All(), l.lines.Compare) {
 			if head := &line[0]; head.Value.state == lineInLog && !inLog(l.Shard, head.At) {
 				head.Value.state = lineReady
 			}

@@ -18,7 +18,8 @@ type loop struct {
 	sinkCtx    context.Context // of sink calls and jobs
 	cancelSink context.CancelFunc
 	events     chan func()
-	exited     chan struct{} // closed when the loop has exited
+	done       <-chan struct{} // asks for a stop; nil once it has begun
+	exited     chan struct{}   // closed when the loop has exited
 	timer      *time.Timer
 	wg         sync.WaitGroup
 
@@ -36,7 +37,7 @@ const queuedEvents = 64
 
 func newLoop(ctx context.Context, w *worker) *loop {
 	l := &loop{
-		worker: w, drain: w.drain, opts: &w.drain.opts, calls: map[*call]bool{},
+		worker: w, drain: w.drain, opts: &w.drain.opts, calls: map[*call]bool{}, done: ctx.Done(),
 		events: make(chan func(), queuedEvents), exited: make(chan struct{}), timer: time.NewTimer(0),
 	}
 	l.sinkCtx, l.cancelSink = context.WithCancel(context.WithoutCancel(ctx))
@@ -62,12 +63,15 @@ func (l *loop) handle(event func()) {
 // background runs work on another goroutine, and then done on the loop's.
 func (l *loop) background(work func() error, done func(error)) {
 	l.running++
+	turn := l.drain.turns.Join()
 	l.wg.Go(func() {
+		turn.Wait()
 		var err error
 		defer func() {
 			if v := recover(); v != nil {
 				err = l.worker.panicked(false, v)
 			}
+			turn.Wait()
 			l.post(func() {
 				l.running--
 				done(err)
@@ -76,6 +80,56 @@ func (l *loop) background(work func() error, done func(error)) {
 		err = work()
 	})
 }
+
+// inputs are further sources of events. A nil channel is not read.
+type inputs [3]<-chan func()
+
+// await returns the next event, or nil if the loop was woken or the given time has come.
+func (l *loop) await(in inputs, at time.Time) (event func()) {
+	alarm := l.alarm(at)
+	if l.worker.turn != nil {
+		defer l.worker.turn.Wait()
+		if event, ok := l.poll(in); ok {
+			return event
+		}
+	}
+	select {
+	case <-l.done:
+		event = l.stopWithGrace
+	case event = <-l.events:
+	case event = <-in[0]:
+	case event = <-in[1]:
+	case event = <-in[2]:
+	case <-l.worker.wake:
+	case <-alarm:
+	}
+	return event
+}
+
+// poll tries the channels of await in a fixed order, whereas select chooses at random.
+func (l *loop) poll(in inputs) (event func(), ok bool) {
+	if _, ok := tryReceive(l.done); ok {
+		return l.stopWithGrace, true
+	}
+	for _, events := range [...]<-chan func(){l.events, in[0], in[1], in[2]} {
+		if event, ok := tryReceive(events); ok {
+			return event, true
+		}
+	}
+	_, ok = tryReceive(l.worker.wake)
+	return nil, ok
+}
+
+func tryReceive[T any](from <-chan T) (value T, ok bool) {
+	select {
+	case value = <-from:
+		return value, true
+	default:
+		return value, false
+	}
+}
+
+func (l *loop) stopWithGrace() { l.stop(l.opts.stopGrace()) }
 
 // alarm is the last step before the loop waits. Its channel fires at the given time, unless that is zero.
 func (l *loop) alarm(at time.Time) <-chan time.Time {
@@ -97,6 +151,7 @@ func (l *loop) maySend() bool { return !l.stopping.Load() && !l.drain.paused.Loa
 // stop lets no more calls start, and cancels those that still run after grace.
 func (l *loop) stop(grace time.Duration) {
 	l.stopping.Store(true)
+	l.done = nil
 	l.cancelAt = time.Now().Add(grace)
 	l.exitAt = time.Now().Add(l.opts.StopTimeout)
 }
@@ -140,6 +195,7 @@ func (l *loop) close() {
 	case <-done:
 	case <-l.timer.C:
 	}
+	l.worker.turn.Wait()
 	l.worker.meter.update(func(st *ShardStats) {
 		st.InFlight, st.InFlightRecords, st.Hung = 0, 0, 0
 		st.NextAttempt, st.Oldest = time.Time{}, time.Time{}

@@ -2,6 +2,7 @@ package drain
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/schedule"
+	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -48,9 +50,9 @@ func (d *Drain) runRetrier(ctx context.Context) error {
 	r.disk.scanAt = time.Now()
 	defer d.parking.reset()
 	defer r.close()
-	r.wg.Go(r.watchRequeues)
+	watcher := d.turns.Join()
+	r.wg.Go(func() { r.watchRequeues(watcher) })
 
-	done := ctx.Done()
 	for {
 		now := time.Now()
 		var next time.Time
@@ -61,14 +63,8 @@ func (d *Drain) runRetrier(ctx context.Context) error {
 		if r.continueStop(now) {
 			return nil
 		}
-		select {
-		case event := <-r.events:
+		if event := r.await(inputs{}, next); event != nil {
 			r.locked(func() { r.handle(event) })
-		case <-r.alarm(next):
-		case <-r.worker.wake:
-		case <-done:
-			done = nil
-			r.stop(r.opts.stopGrace())
 		}
 	}
 }
@@ -85,7 +81,7 @@ func (r *retrier) step(now time.Time) time.Time {
 	state, trouble := r.diskState(now), NoTrouble
 	var attempt time.Time
 	deferred := 0
-	for _, l := range r.parking.lanes {
+	for _, l := range turn.Sorted(r.drain.turns, maps.All(r.parking.lanes), pace.Lane.Compare) {
 		deferred += l.queue.Deferred()
 		if !r.disk.busy { // readPage may be using the lists
 			next = earliest(next, l.unscheduled.endRest(now))

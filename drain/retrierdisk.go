@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -65,11 +66,13 @@ func (r *retrier) cached(l *parkedLane, entries []*entry) (letters []*deadletter
 }
 
 // watchRequeues asks for a scan after each requeue. It runs in its own goroutine.
-func (r *retrier) watchRequeues() {
+func (r *retrier) watchRequeues(turn turn.Turn) {
 	var version uint64
 	for {
 		var err error
+		turn.Wait()
 		version, err = r.drain.dead.WaitRequeued(r.sinkCtx, version)
+		turn.Wait()
 		if err != nil {
 			r.post(func() { r.closed = errors.Is(err, deadletter.ErrClosed) })
 			return

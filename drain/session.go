@@ -18,14 +18,14 @@ type session struct {
 	*loop
 	window
 	shard     *shardWorker
-	batches   chan batch
-	lanes     map[stream]*lane
+	batches   chan func()
+	lanes     []*lane
+	byStream  map[stream]*lane
 	jobs      jobs
 	lookahead lookahead
 	keys      keyHold
 	scan      *keyScan // nil until one is needed
-	asides    []*asideRequest
-	err       error // the error that stopped the feed
+	err       error    // the error that stopped the feed
 }
 
 // lane is the records of one stream in the shard. It fails, waits and keeps its order apart from the others.
@@ -52,64 +52,59 @@ type lane struct {
 }
 
 func (s *session) laneOf(of stream) *lane {
-	if s.lanes[of] == nil {
+	if s.byStream[of] == nil {
 		letters := s.drain.dead.Stats()
-		s.lanes[of] = &lane{
+		s.byStream[of] = &lane{
 			Lane:   of.in(s.shard.number),
 			stream: of,
 			judge:  blame.NewJudge(of.rule, int(letters.Parked+letters.Requeued)),
 		}
+		s.lanes = append(s.lanes, s.byStream[of])
 	}
-	return s.lanes[of]
+	return s.byStream[of]
 }
 
 // runSession runs one session.
 func (w *shardWorker) runSession(ctx context.Context) error {
-	s := &session{loop: newLoop(ctx, w.worker), shard: w, batches: make(chan batch), lanes: map[stream]*lane{}}
+	s := &session{loop: newLoop(ctx, w.worker), shard: w, batches: make(chan func()), byStream: map[stream]*lane{}}
 	s.keys.blocked = map[order.ID]*lane{}
 	feedCtx, stopFeed := context.WithCancel(ctx)
 	defer func() {
 		stopFeed()
 		s.close()
-		for _, r := range s.asides {
+		for _, r := range s.shard.settingAside {
 			r.result <- ErrNotInTheWay
 		}
+		w.settingAside = nil
 	}()
 	var f *shardFeed
 	f, s.at, s.finished = w.origin.open()
 	s.read = s.at
+	f.turn = w.drain.turns.Join()
 	s.wg.Go(func() { s.runFeed(feedCtx, f) })
-	s.run(ctx)
+	s.run()
 	return s.err
 }
 
-func (s *session) run(ctx context.Context) {
-	done, discards := ctx.Done(), s.shard.discards
+func (s *session) run() {
 	for {
 		now := time.Now()
 		next := s.step(now)
 		if s.continueStop(now) || s.feedHasEnded() {
 			return
 		}
-		var batches chan batch
+		in := inputs{1: s.shard.asides}
 		if s.canAdmit() {
-			batches = s.batches
+			in[0] = s.batches
 		}
-		select {
-		case event := <-s.events:
+		if !s.stopping.Load() {
+			in[2] = s.shard.discards
+		}
+		if event := s.await(in, next); event != nil {
 			s.handle(event)
-		case b := <-batches:
-			s.admit(b)
-		case r := <-s.shard.asides:
-			s.asides = append(s.asides, r)
-		case <-s.alarm(next):
-		case <-s.worker.wake:
-		case s.shard.discarding = <-discards:
-			done, discards = nil, nil
+		}
+		if s.shard.discarding != nil && !s.stopping.Load() {
 			s.stop(0)
-		case <-done:
-			done, discards = nil, nil
-			s.stop(s.opts.stopGrace())
 		}
 	}
 }
@@ -126,7 +121,7 @@ func (s *session) feedHasEnded() bool {
 // wait for the next event.
 func (s *session) step(now time.Time) (next time.Time) {
 	s.confirm() // the end of a batch is a mark before the batch is sent
-	s.asides = slices.DeleteFunc(s.asides, func(r *asideRequest) bool { return s.setAside(r, now) })
+	s.shard.settingAside = slices.DeleteFunc(s.shard.settingAside, func(r *asideRequest) bool { return s.setAside(r, now) })
 	if s.shard.retryNow.Swap(false) {
 		for _, l := range s.lanes {
 			l.backoff.Hurry(now)

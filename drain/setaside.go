@@ -29,7 +29,7 @@ func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
 	for _, w := range d.shards {
 		r := &asideRequest{id: id, result: make(chan error, 1)}
 		select {
-		case w.asides <- r:
+		case w.asides <- func() { w.settingAside = append(w.settingAside, r) }:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

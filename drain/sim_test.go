@@ -226,11 +226,16 @@ func (h *history) pushSome() {
 }
 
 func (h *history) requeue() {
-	ids := slices.Collect(maps.Keys(h.letters()))
+	var ids []record.ID
+	for l, err := range h.dead.List() {
+		h.must(err)
+		ids = append(ids, l.ID)
+	}
 	h.note("requeue %d", len(ids))
 	if _, err := h.dead.Requeue(h.t.Context(), ids...); err != nil {
 		h.t.Fatal(err)
 	}
+	h.scheduler.settle()
 	h.counts["requeued letters"] += len(ids)
 }
 
@@ -402,6 +407,7 @@ func (h *history) operate() {
 		n := slices.IndexFunc(h.e.records, func(r *simRecord) bool { return r.id == st.Blocking.ID })
 		if n >= 0 && h.e.records[n].bad != nil && h.storeBytes == 0 {
 			h.must(h.drain.SetAside(h.t.Context(), st.Blocking.ID))
+			h.scheduler.settle()
 			h.counts["records set aside by the operator"]++
 		}
 	}

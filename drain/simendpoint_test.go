@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -97,6 +98,7 @@ type simSink struct {
 	e           *simEndpoint
 	concurrency int           // of single records; 0 sends batches
 	killed      chan struct{} // closed when the run's process is gone
+	turns       turn.Scheduler
 }
 
 func (s *simSink) Close() error { return nil }
@@ -187,7 +189,9 @@ func (e *simEndpoint) count(shard, change int) {
 // request sends one request. The endpoint answers as things stand when it has arrived.
 func (s *simSink) request(ctx context.Context, call sinks.Batch, records []record.Record) []sinks.Outcome {
 	e, lost := s.e, sinks.Same(len(records), sinks.Outcome{Verdict: sinks.Retry, Reason: "canceled"})
+	turn := s.turns.Join()
 	wait := func(d time.Duration) bool {
+		defer turn.Wait()
 		t := time.NewTimer(d)
 		defer t.Stop()
 		select {

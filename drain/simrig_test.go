@@ -41,6 +41,9 @@ type sim struct {
 	e       *simEndpoint
 	history []string
 
+	scheduler *scheduler    // nil unless the run is deterministic
+	snapshots []drain.Stats // after each wait of such a run
+
 	logDisk, deadDisk *vfstest.Disk
 	log               *wab.Log
 	group             *fanout.Group
@@ -70,6 +73,7 @@ func newSim(t *testing.T, seed uint64, c simConfig, e *simEndpoint) *sim {
 		c.opts.Sources = record.SourcesOf(0)
 	}
 	s := &sim{t: t, simConfig: c, e: e, logDisk: vfstest.NewDisk(), deadDisk: vfstest.NewDisk()}
+	s.scheduler = schedulerOf(t)
 	s.open()
 	return s
 }
@@ -130,19 +134,26 @@ func (s *sim) open() {
 			s.views[i] = c
 		}
 	}
+	if s.scheduler != nil {
+		for i, view := range s.views {
+			s.views[i] = scheduledShard{view.(rangingShard), s.scheduler}
+		}
+		s.scheduler.awaitLog()
+	}
 }
 
 func (s *sim) start() {
-	s.sink = &simSink{e: s.e, concurrency: s.concurrency, killed: make(chan struct{})}
+	s.sink = &simSink{e: s.e, concurrency: s.concurrency, killed: make(chan struct{}), turns: s.scheduler.turns()}
 	var sink sinks.Sink = s.sink
 	if s.wrap != nil {
 		sink = s.wrap(s.sink)
 	}
-	d, err := drain.New(s.views, sink, s.dead, s.opts)
+	d, err := drain.NewInTurns(s.views, sink, s.dead, s.opts, s.sink.turns)
 	s.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.drain, s.stop, s.ended = d, cancel, make(chan error, 1)
 	go func(ended chan<- error) { ended <- d.Run(ctx) }(s.ended)
+	s.scheduler.settle()
 }
 
 // halt stops the drain in an orderly way.
@@ -150,6 +161,7 @@ func (s *sim) halt() {
 	s.locked(func() { s.e.stopping = true })
 	s.stop()
 	s.must(<-s.ended)
+	s.scheduler.settle()
 	s.locked(func() { s.e.stopping = false })
 	s.parked = s.everParked()
 }
@@ -169,7 +181,12 @@ func (s *sim) locked(f func()) {
 
 func (s *sim) wait(d time.Duration) {
 	time.Sleep(d)
-	synctest.Wait()
+	if s.scheduler == nil {
+		synctest.Wait()
+		return
+	}
+	s.scheduler.settle()
+	s.snapshots = append(s.snapshots, s.drain.Stats())
 }
 
 // until waits for done, and reports whether that took at most limit.
@@ -226,6 +243,7 @@ func (s *sim) push(shard int, suffix string, bad ...*simAnswer) {
 		ticket, err := log.Append(record.Durable, payloads...)
 		s.must(err)
 		s.must(ticket.Wait())
+		s.scheduler.awaitLog()
 		for i, p := range payloads {
 			segment, index := ticket.Coordinate(i)
 			name, _ := segfile.ParseName(path.Base(segment))
@@ -236,6 +254,7 @@ func (s *sim) push(shard int, suffix string, bad ...*simAnswer) {
 			ticket, err = log.AppendFrom(1, record.Durable, []byte("for another sink"), []byte("this too"))
 			s.must(err)
 			s.must(ticket.Wait())
+			s.scheduler.awaitLog()
 		}
 	}
 }

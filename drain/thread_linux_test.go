@@ -93,7 +93,7 @@ func (f *threadFeed) close() error { return nil }
 func TestOnlyHeavyBatchesAreReadAtLowPriority(t *testing.T) {
 	f := &sizedFeed{sizes: []int{heavyRecords, 1, 1, heavyRecords, heavyRecords}}
 	d := &Drain{to: newDestination(sinks.Discard{}, &Options{}, 0)}
-	s := &session{loop: &loop{drain: d, exited: make(chan struct{})}, batches: make(chan batch, len(f.sizes))}
+	s := &session{loop: &loop{drain: d, exited: make(chan struct{})}, batches: make(chan func(), len(f.sizes))}
 	close(s.exited)
 	s.wg.Go(func() { s.runFeed(t.Context(), f) })
 	s.wg.Wait()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/turn"
 )
 
 // worker is a goroutine of the drain: that of a shard, or the retrier. It holds the state that survives a
@@ -17,11 +18,12 @@ type worker struct {
 	drain  *Drain
 	number int
 	meter  meter
+	turn   turn.Turn
 	wake   chan struct{} // capacity 1
 }
 
 func newWorker(d *Drain, number int) *worker {
-	w := &worker{drain: d, number: number, wake: make(chan struct{}, 1)}
+	w := &worker{drain: d, number: number, turn: d.turns.Join(), wake: make(chan struct{}, 1)}
 	w.meter.stats.Shard = number
 	w.meter.latency = newLatency()
 	return w
@@ -30,11 +32,12 @@ func newWorker(d *Drain, number int) *worker {
 // shardWorker is the worker of a shard.
 type shardWorker struct {
 	*worker
-	origin     *shardOrigin
-	asides     chan *asideRequest
-	discards   chan *discardRequest
-	discarding *discardRequest // the request that ended the last session
-	retryNow   atomic.Bool     // see Drain.RetryNow
+	origin       *shardOrigin
+	asides       chan func()
+	discards     chan func()
+	settingAside []*asideRequest
+	discarding   *discardRequest // the request that ended the last session
+	retryNow     atomic.Bool     // see Drain.RetryNow
 }
 
 // errPanicked is returned by a loop that panicked.
@@ -43,6 +46,7 @@ var errPanicked = errors.New("drain: the loop panicked")
 // supervise calls run until ctx is done or run fails. After a panic it calls run again.
 func (w *worker) supervise(ctx context.Context, run func(context.Context) error) error {
 	for {
+		w.turn.Wait()
 		err := w.recovering(ctx, run)
 		if ctx.Err() != nil {
 			return nil

@@ -38,6 +38,9 @@ func (q *Queues[V]) Of(key ID) []Entry[V] { return q.byKey[key] }
 // All iterates over the queues, in no order. The caller may remove records meanwhile.
 func (q *Queues[V]) All() iter.Seq2[ID, []Entry[V]] { return maps.All(q.byKey) }
 
+// Compare orders two keys that have records by their first records.
+func (q *Queues[V]) Compare(a, b ID) int { return q.byKey[a][0].At.Compare(q.byKey[b][0].At) }
+
 // Find returns the value of a record, or nil. It is valid until the next Add or Remove.
 func (q *Queues[V]) Find(key ID, at Position) *V {
 	queue := q.byKey[key]

@@ -22,6 +22,7 @@
 package pace
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -41,6 +42,9 @@ type Lane struct {
 	Stream int
 	Group  int // of senders; the groups of a stream share its quota
 }
+
+// Compare gives lanes a fixed order.
+func (l Lane) Compare(m Lane) int { return cmp.Or(l.Shard-m.Shard, l.Stream-m.Stream, l.Group-m.Group) }
 
 // Kind is the purpose of a call.
 type Kind uint8
