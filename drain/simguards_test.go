@@ -1,0 +1,93 @@
+package drain_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/wab"
+)
+
+// These cases need a state that generated histories rarely reach.
+
+// storeCopy adds record n to the dead-letter store as a parked letter, and leaves it in the log.
+func (s *sim) storeCopy(n, attempts int) {
+	reader := s.views[0].NewReader(s.positions[n])
+	defer reader.Close()
+	read, err := reader.Next(nil, 1, 1<<20, wab.Position{})
+	s.must(err)
+	s.must(s.dead.Add(s.t.Context(), deadletter.Letter{Record: read[0], Parked: true, Attempts: attempts, Died: time.Now()}))
+}
+
+// A crash can take the cursor back to before records that had been delivered or parked.
+func TestALetterThatIsStillInTheLogWaitsForEarlierRecordsOfItsKey(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s := startKeyed(t, 1, simConfig{concurrency: 8}, 30*ms, 1, 1, 1)
+		s.halt()
+		s.push(0, "small", records(4, nil)...)
+		s.storeCopy(2, 1)
+		s.start()
+		s.wantAllWithin(5 * time.Second)
+	})
+}
+
+// No request succeeds after the restart, so only the cursor shows that other keys have passed the stuck one.
+func TestAStuckKeyThatWasPassedBeforeARestartLeavesTheLog(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		const holes = 600
+		s := startKeyed(t, 1, simConfig{concurrency: 8}, 30*ms, slices.Repeat([]int{1, 2}, holes+1)...)
+		s.halt()
+		s.push(0, "small", slices.Concat(records(1, &sim500), records(2*holes, nil))...)
+		s.storeCopy(0, 1)
+		var ofOtherKey []wab.Range
+		for n := 3; n < 2*holes; n += 2 {
+			ofOtherKey = append(ofOtherKey, wab.Range{From: s.positions[n], To: s.positions[n+1]})
+		}
+		s.log.Shards()[0].ConfirmRanges(s.positions[2], nil, ofOtherKey)
+		s.start()
+		s.wait(5 * time.Second)
+		if waiting := s.drain.KeyStats().Waiting; s.backlog() > 0 || waiting != holes {
+			t.Errorf("%d records are in the log and %d wait in the store, want 0 and %d", s.backlog(), waiting, holes)
+		}
+	})
+}
+
+func TestTheLettersOfARecoveredKeyShareRequests(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		const waiting = 500
+		s := startKeyed(t, 1, simConfig{}, 30*ms, slices.Repeat([]int{1}, 1+waiting)...)
+		s.push(0, "small", slices.Concat(records(1, &sim500), records(waiting, nil))...)
+		for range 20 {
+			s.push(0, "small", nil)
+			s.wait(time.Second)
+		}
+		if got := s.drain.KeyStats().Waiting; got != waiting {
+			t.Fatalf("%d records wait in the store, want %d", got, waiting)
+		}
+		before := len(s.requests())
+		s.repair(0)
+		s.wantAllWithin(time.Minute)
+		if n := len(s.requests()) - before; n > 12 { // their size doubles
+			t.Errorf("%d requests, want at most 12", n)
+		}
+	})
+}
+
+func TestARecordThatDoesNotFitIntoTheStoreIsSentAgain(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s := startSim(t, 1, simConfig{shards: 1, concurrency: 8, storeBytes: 4 << 10}, &simEndpoint{latency: 30 * ms})
+		large := strings.Repeat("x", 3<<10)
+		s.push(0, large, &simNamed)
+		s.wait(time.Second)
+		s.push(0, large, &sim400, nil)
+		s.wait(time.Minute)
+		if letters := s.dead.Stats().Letters; letters != 1 || !slices.Equal(s.inLog(), []int{1}) {
+			t.Fatalf("the store has %d letters, and the log has %v", letters, s.inLog())
+		}
+		s.repair(1)
+		s.wait(6 * time.Second)
+		s.wantOnlyMissing()
+	})
+}
