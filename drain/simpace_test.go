@@ -2,9 +2,10 @@ package drain_test
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
@@ -174,30 +175,41 @@ func TestDeliveryKeepsUp(t *testing.T) {
 func TestSendersShareAQuota(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		const senders, quota, seconds = 20, 100, 180
-		server := &simServer{quota: quota, burst: 50, overQuota: &sim429, work: 30 * ms, shared: new(sync.Mutex)}
-		var all []*sim
-		for seed := range uint64(senders) {
-			s := newSim(t, seed, simConfig{shards: 1, concurrency: 1024}, &simEndpoint{latency: ms, server: server})
-			s.push(0, "small", records(4*quota*seconds/senders, nil)...)
-			s.start()
-			defer s.close()
-			defer s.halt()
-			all = append(all, s)
-		}
-		all[0].wait(seconds * time.Second)
-		confirmed, requests, least := 0, 0, quota*seconds
-		for _, s := range all {
-			confirmed += s.confirmed()
-			requests += len(s.requests())
-			least = min(least, s.confirmed())
-		}
-		t.Logf("%d records in %d requests, and %d of the slowest sender", confirmed, requests, least)
-		if confirmed < 0.7*quota*seconds || requests > 2*confirmed || least < seconds/10 {
-			t.Error("want 0.7 of the quota, at most half of the requests refused, and no sender starved")
-		}
-	})
+	seeds := []uint64{14, 20} // these have found a starved sender
+	for n := range uint64(*histories) {
+		seeds = append(seeds, *firstSeed+n)
+	}
+	for _, seed := range seeds {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			deterministically(t, func(t *testing.T) { shareAQuota(t, seed) })
+		})
+	}
+}
+
+func shareAQuota(t *testing.T, seed uint64) {
+	const senders, quota, seconds = 20, 100, 180
+	server := &simServer{quota: quota, burst: 50, overQuota: &sim429, work: 30 * ms, shared: new(sync.Mutex)}
+	var all []*sim
+	for i := range uint64(senders) {
+		s := newSim(t, 100*seed+i, simConfig{shards: 1, concurrency: 1024}, &simEndpoint{latency: ms, server: server})
+		s.push(0, "small", records(4*quota*seconds/senders, nil)...)
+		s.start()
+		defer s.close()
+		defer s.halt()
+		all = append(all, s)
+	}
+	all[0].wait(seconds * time.Second)
+	confirmed, requests := 0, 0
+	for _, s := range all {
+		confirmed += s.confirmed()
+		requests += len(s.requests())
+	}
+	slowest := slices.MinFunc(all, func(a, b *sim) int { return a.confirmed() - b.confirmed() })
+	least := slowest.confirmed()
+	t.Logf("%d records in %d requests, and %d of the slowest sender", confirmed, requests, least)
+	if confirmed < 0.7*quota*seconds || requests > 2*confirmed || least < seconds/10 {
+		slowest.fail("pace", "want 0.7 of the quota, at most half of the requests refused, and no sender starved")
+	}
 }
 
 // Each endpoint changes after a minute, to one that takes 40 records a second.

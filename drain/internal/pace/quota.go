@@ -243,17 +243,15 @@ func (q *quota) reviewRandom() {
 	q.sinceRandom = tally{}
 }
 
-// yield leaves the spacing to the throttle, except after a Retry-After. looksRandom says that the throttle
-// has found a request to be accepted directly after a refusal.
-func (q *quota) yield(looksRandom bool, now time.Time) {
+// yield leaves the spacing to the throttle, except after a Retry-After.
+func (q *quota) yield(now time.Time) {
 	if now.Before(q.slowRiseTill) {
 		return
 	}
 	q.gap = min(q.gap, leastInterval)
 	q.round = quotaRound{began: now}
-	if looksRandom {
-		q.doubts = 0
-	}
+	// Senders that return from the throttle must not all take a shared quota for random refusals.
+	q.doubts = max(q.doubts, 1)
 }
 
 // factor returns by how much the round changes the rate.

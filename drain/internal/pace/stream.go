@@ -37,7 +37,7 @@ func (p *Pace) noteStream(t *Ticket, a Answer, now time.Time) {
 	p.noteQuota(s, t, a, now)
 	s.throttle.end(t, a, p.started, p.limits.Waits, now)
 	if s.quota != nil && s.throttle.interval > 0 {
-		s.quota.yield(s.throttle.passed > 0, now)
+		s.quota.yield(now)
 		if s.throttle.checking() { // a real quota could refill during the gap, and pass the check
 			s.quota.next = now
 		}

@@ -32,11 +32,15 @@ type throttle struct {
 	streak     streak
 	lastStreak time.Duration // how long the previous one lasted
 
-	// An unhealthy backend refuses a share of the requests at any rate, so the interval would grow without end.
-	// A check tells it from a quota: a few retries without a pause, all of which a quota refuses.
+	// An unhealthy backend refuses a share of the requests at any rate, and so does a high quota that other senders
+	// use up. The interval would then grow without end. A check tells both from a low quota: a few quick retries,
+	// all of which a low quota refuses.
 	checked   time.Duration // the interval at the last check
 	unchecked int           // cycles since then
 	passed    int           // checks in a row that ended with an accepted request
+	// hadShortStreak makes checks more frequent. A low quota rarely reopens within leastStreak, and each check costs
+	// it refusals.
+	hadShortStreak bool
 }
 
 // streak is refusals in a row. Its zero value means that the last request was not refused.
@@ -70,7 +74,9 @@ const (
 	closedAgain = 0.7
 	// pauseJitter keeps senders from retrying in step.
 	pauseJitter = 0.2
-	// A check has checkRetries. It is due when the interval has doubled, or after checkCycles.
+	// A check has checkRetries. It is due when the interval has doubled, or after checkCycles. After a short
+	// streak, a growth by checkGrowth is enough.
+	checkGrowth  = 1.4
 	checkRetries = 3
 	checkCycles  = 32
 	// checksToPass in a row show that there is no low quota.
@@ -153,7 +159,7 @@ func (h *throttle) refused(t *Ticket, a Answer, started uint64, w Waits, now tim
 	s.after = started
 	if s.checks > 0 {
 		s.checks--
-		h.next = now
+		h.next = t.Started.Add(h.checkGap(w))
 		return
 	}
 	h.cycle.refused++
@@ -164,7 +170,11 @@ func (h *throttle) refused(t *Ticket, a Answer, started uint64, w Waits, now tim
 
 // beginCheck returns the retries of a check if one is due, or 0.
 func (h *throttle) beginCheck(retryAfter time.Duration) int {
-	due := h.interval >= 2*h.checked || h.unchecked >= checkCycles || h.passed > 0
+	growth := 2.0
+	if h.hadShortStreak {
+		growth = checkGrowth
+	}
+	due := h.interval >= scale(h.checked, growth) || h.unchecked >= checkCycles || h.passed > 0
 	// A quota also accepts a retry that has waited for Retry-After, unless many senders share it.
 	conclusive := h.interval > 32*retryAfter
 	if !due || !conclusive {
@@ -173,6 +183,12 @@ func (h *throttle) beginCheck(retryAfter time.Duration) int {
 	h.checked = h.interval
 	h.unchecked = 0
 	return checkRetries
+}
+
+// checkGap returns the time between the starts of a check's retries. A high quota refills in that time, and a low
+// one does not. Without a gap, all retries to a nearby endpoint would meet the same empty token bucket.
+func (h *throttle) checkGap(w Waits) time.Duration {
+	return scale(min(h.interval/16, leastInterval/10), 0.5+w.Jitter())
 }
 
 // checking reports whether the next request is a retry of a check.
@@ -193,7 +209,7 @@ func (h *throttle) pause(a Answer, now time.Time) time.Duration {
 	return lasted / 2
 }
 
-func (h *throttle) forget() { *h = throttle{inFlight: h.inFlight} }
+func (h *throttle) forget() { *h = throttle{inFlight: h.inFlight, hadShortStreak: h.hadShortStreak} }
 
 // accepted notes the accepted requests of a call.
 func (h *throttle) accepted(t *Ticket, requests int, w Waits, now time.Time) {
@@ -213,7 +229,9 @@ func (h *throttle) accepted(t *Ticket, requests int, w Waits, now time.Time) {
 // endCycle sets the interval and the spacing. t is the accepted call that has ended the streak.
 func (h *throttle) endCycle(t *Ticket, w Waits) {
 	lasted := t.Started.Sub(h.streak.began)
-	if h.interval == 0 && lasted < leastStreak {
+	isShort := lasted < leastStreak
+	h.hadShortStreak = h.hadShortStreak || isShort
+	if h.interval == 0 && isShort {
 		return
 	}
 	h.endCheck(t, lasted)
