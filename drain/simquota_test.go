@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
@@ -181,12 +180,16 @@ func (c quotaCase) measure(t *testing.T, seed uint64) simResult {
 func (c quotaCase) promise() (leastShare, mostRefusals float64) {
 	mostRefusals = map[int]float64{429: 1, 503: 4}[c.status]
 	switch {
-	case c.algorithm == slidingWindow && c.senders > 1:
+	case c.algorithm == slidingWindow && c.senders > 1 && c.limit == 10:
 		return 0.11, 6 * mostRefusals // no lockout
+	case c.algorithm == slidingWindow && c.senders > 1:
+		return 0.11, 4 * mostRefusals
 	case c.algorithm == slidingWindow:
 		return 0.4, mostRefusals // each search for the limit uses up some of it
 	case c.algorithm == noBurst && c.senders > 1:
-		return 0.13, 2 * mostRefusals // senders that do not coordinate collide, as in ALOHA
+		return 0.13, 1.7 * mostRefusals // senders that do not coordinate collide, as in ALOHA
+	case c.inOrder && c.senders > 1 && c.window == time.Second && c.status == 429:
+		return 0.7, 1.4 // one of them can take the quota for an unhealthy backend
 	}
 	return 0.7, mostRefusals
 }
@@ -211,7 +214,7 @@ func TestQuotas(t *testing.T) {
 		case i%7 == 0:
 			t.Run(c.String(), func(t *testing.T) {
 				sampleOf(t, i, 7*16)
-				if *recordResults { // the table shows every seed, also one that ends just below the manual's share
+				if *recordResults { // the table covers every seed, also one that ends just below the manual's share
 					checkResults(t, c.measure)
 				} else {
 					checkResults(t, c.checkPromise)
@@ -219,7 +222,7 @@ func TestQuotas(t *testing.T) {
 			})
 		case *allQuotas:
 			t.Run(c.String(), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { t.Logf("%+v", c.checkPromise(t, *firstSeed)) })
+				deterministically(t, func(t *testing.T) { t.Logf("%+v", c.checkPromise(t, *firstSeed)) })
 			})
 		}
 	}

@@ -5,21 +5,19 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"math"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // The table of results has a row for each simulated case, and guards against slowdowns that stay within the
-// guarantees. A cell holds the lowest, the median and the highest result over recordedSeeds.
+// guarantees. A cell holds the three quartiles of the results of recordedSeeds. The cases run deterministically.
 //
 // To change the rows of a test, run it with -record-results. Commit the table on its own, and give the reason.
 const resultsFile = "testdata/results.tsv"
@@ -28,10 +26,11 @@ var recordResults = flag.Bool("record-results", false, "write the results of the
 
 const (
 	recordedSeeds = 9
-	// checkedSeeds is odd, because the median is checked. A seed does not fix the order of goroutines, so a single
-	// run can be an outlier.
+	// The median of the first checkedSeeds is checked. It can lie beyond the quartiles although nothing has changed,
+	// so the median of all recordedSeeds decides in that case.
 	checkedSeeds = 3
-	// tolerance is how much worse than the recorded median a result may be, in addition to the recorded spread.
+	// tolerance is how much worse than the worse recorded quartile the median may be. Unlike the extremes, the
+	// quartiles do not move apart as seeds are added.
 	tolerance = 0.1
 )
 
@@ -99,7 +98,8 @@ func spreadOf(results []simResult, c resultColumn) spread {
 		values = append(values, c.of(r))
 	}
 	slices.Sort(values)
-	return spread{low: values[0], median: values[len(values)/2], high: values[len(values)-1]}
+	n := len(values)
+	return spread{low: values[n/4], median: values[n/2], high: values[n-1-n/4]}
 }
 
 func (s spread) String() string {
@@ -123,14 +123,13 @@ func parseSpread(cell string) (s spread, err error) {
 
 // isWorse reports whether got is worse than the recorded results allow.
 func (s spread) isWorse(got float64, c resultColumn) bool {
-	allowance := tolerance*math.Abs(s.median) + s.high - s.low
 	if c.higherIsBetter {
-		return got < s.median-allowance
+		return got < (1-tolerance)*s.low
 	}
-	return got > s.median+allowance
+	return got > (1+tolerance)*s.high
 }
 
-// resultsMu guards resultsFile.
+// resultsMu guards resultsFile while it is recorded.
 var resultsMu sync.Mutex
 
 // readResults returns the cells of each row, by the name of its test.
@@ -148,7 +147,7 @@ func readResults(t *testing.T) map[string][]string {
 }
 
 func writeResults(t *testing.T, rows map[string][]string) {
-	text := "case (cells: lowest, median, highest)"
+	text := "case (cells: lower quartile, median, upper quartile)"
 	for _, c := range resultColumns {
 		text += "\t" + c.name
 	}
@@ -163,31 +162,39 @@ func writeResults(t *testing.T, rows map[string][]string) {
 // checkResults runs a case in virtual time for several seeds, and compares it with the row that has t's name.
 func checkResults(t *testing.T, run func(t *testing.T, seed uint64) simResult) {
 	t.Helper()
-	seeds := checkedSeeds
+	var results []simResult
+	runUpTo := func(seeds int) (cells []string) {
+		for len(results) < max(seeds, *histories) && !t.Failed() {
+			seed := *firstSeed + uint64(len(results))
+			t.Log("seed", seed)
+			deterministically(t, func(t *testing.T) { results = append(results, run(t, seed)) })
+		}
+		for _, c := range resultColumns {
+			cells = append(cells, spreadOf(results, c).String())
+		}
+		t.Log(strings.Join(cells, " | "))
+		return cells
+	}
 	if *recordResults {
-		seeds = recordedSeeds
+		recordRow(t, runUpTo(recordedSeeds))
+		return
 	}
-	results := make([]simResult, max(seeds, *histories))
-	for i := range results {
-		synctest.Test(t, func(t *testing.T) { results[i] = run(t, *firstSeed+uint64(i)) })
+	row := readResults(t)[t.Name()]
+	runUpTo(checkedSeeds)
+	if len(regressions(t, row, results)) > 0 {
+		runUpTo(recordedSeeds)
 	}
-	var cells []string
-	for _, c := range resultColumns {
-		cells = append(cells, spreadOf(results, c).String())
+	for _, worse := range regressions(t, row, results) {
+		t.Error(worse)
 	}
-	t.Log(strings.Join(cells, " | "))
+}
 
+func recordRow(t *testing.T, cells []string) {
 	resultsMu.Lock()
 	defer resultsMu.Unlock()
 	rows := readResults(t)
-	if *recordResults {
-		rows[t.Name()] = cells
-		writeResults(t, rows)
-		return
-	}
-	for _, worse := range regressions(t, rows[t.Name()], results) {
-		t.Error(worse)
-	}
+	rows[t.Name()] = cells
+	writeResults(t, rows)
 }
 
 // regressions describes each column in which the results are worse than the row allows.
@@ -215,24 +222,35 @@ func sampleOf(t *testing.T, index, n int) {
 	}
 }
 
-func TestATenthBeyondTheSpreadIsARegression(t *testing.T) {
+func TestATenthBeyondTheQuartileIsARegression(t *testing.T) {
 	row := []string{"19 20 22", "100 100 100", "0", "88 90 91"}
 	usual := simResult{seconds: 20, requests: 100, share: 90}
 	for _, tc := range []struct {
 		got   simResult
 		worse string
 	}{
-		{simResult{seconds: 24.9, requests: 109, share: 78.1}, ""},
+		{simResult{seconds: 24.1, requests: 109, share: 79.3}, ""},
 		{simResult{seconds: 1, requests: 1, share: 100}, ""},
-		{simResult{seconds: 25.1, requests: 100, share: 90}, "seconds"},
+		{simResult{seconds: 24.3, requests: 100, share: 90}, "seconds"},
 		{simResult{seconds: 20, requests: 111, share: 90}, "requests"},
 		{simResult{seconds: 20, requests: 100, refusals: 1, share: 90}, "refusals"},
-		{simResult{seconds: 20, requests: 100, share: 77.9}, "share"},
+		{simResult{seconds: 20, requests: 100, share: 79.1}, "share"},
 	} {
 		worse := regressions(t, row, []simResult{tc.got, usual, tc.got})
 		column, _, _ := strings.Cut(strings.ReplaceAll(cmp.Or(worse...), ":", " "), " ")
 		if column != tc.worse || len(worse) > 1 {
 			t.Errorf("%+v: got %q, want only %q", tc.got, worse, tc.worse)
 		}
+	}
+}
+
+func TestMoreSeedsDoNotLoosenABound(t *testing.T) {
+	var results []simResult
+	for n := range 9 {
+		results = append(results, simResult{seconds: float64(10 + n)})
+	}
+	more := append(slices.Repeat(results, 9), simResult{seconds: 1}, simResult{seconds: 1000})
+	if got, want := spreadOf(more, resultColumns[0]), (spread{12, 14, 16}); got != want {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
