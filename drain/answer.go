@@ -44,16 +44,16 @@ func (s *session) accepted(p *piece, v result, passing bool) {
 		}
 	}
 	l.backoff.Reset()
-	l.judge.Accepted(v.ticket.Number, p.history, passing)
+	l.classifier.Accepted(v.permit.Number, p.history, passing)
 	l.probe.accepted()
 	l.horizon = last(l.horizon, delivered.extent().To)
 	l.trouble = NoTrouble
-	s.drain.parking.accepted(l.Lane, v.witness(), p.history.WasRejected(), l.judge.Flaky())
+	s.drain.parking.accepted(l.Lane, v.witness(), p.history.WasRejected(), l.classifier.Flaky())
 }
 
 // learnSize tells the pace what the result says about the size that the endpoint takes.
 func (s *session) learnSize(p *piece, v result) {
-	if v.delivered > 0 && p.lane.judge.FailedAtRandom(p.history) {
+	if v.delivered > 0 && p.lane.classifier.FailedAtRandom(p.history) {
 		s.drain.pacer.with((*pace.Pace).DoubtSize)
 	}
 	h := p.halves
@@ -80,10 +80,10 @@ func (s *session) failed(sent *piece, f failure, v result) ([]*piece, pace.Failu
 	}
 	if mistakes := s.drain.parking.mistakesOf(l.Lane); mistakes != l.mistakes {
 		l.mistakes = mistakes
-		l.judge.Mistaken(v.ended)
+		l.classifier.Mistaken(v.ended)
 	}
 	facts := s.factsOf(p, f, v)
-	verdict := l.judge.Failed(facts)
+	verdict := l.classifier.Failed(facts)
 	p.history = verdict.History
 	paid := s.drain.pacer.allowRetry(l.Lane, f.forBudget(verdict.Cause == blame.Records))
 	forProbe := verdict
@@ -91,14 +91,14 @@ func (s *session) failed(sent *piece, f failure, v result) ([]*piece, pace.Failu
 	if !paid && verdict.Fate == blame.Retry && f.Class != blame.Throttled {
 		forProbe.Cause = blame.Endpoint
 	}
-	l.probe.Consider(&l.judge, facts, forProbe)
+	l.probe.Consider(&l.classifier, facts, forProbe)
 	l.lastFailure = p.outcome
 	l.trouble = troubleOf(f, verdict.Cause)
 	forPace := s.backOff(l, f, v, verdict, paid)
 	s.watchForNew(l, facts)
 
 	switch verdict.Fate {
-	case blame.Halve:
+	case blame.Bisect:
 		return p.halve(p.len() == sent.len()), forPace
 	case blame.Park:
 		parked := sent.toStore(f.records[:verdict.Parked], v, true)
@@ -118,7 +118,7 @@ func (s *session) sizeExplains(sent *piece, f failure, v result) (oversized bool
 		case s.drain.to.ownsRequests() && f.Class == blame.Throttled:
 			// Only smaller batches make such a sink send fewer requests at once.
 			p.Shrink(sent.slice(0, max((sent.len()+1)/2, v.delivered)).size(), v.ended)
-		case v.delivered == 0 && !sent.lane.judge.Noisy(f.Class) && !quotaExplains:
+		case v.delivered == 0 && !sent.lane.classifier.Noisy(f.Class) && !quotaExplains:
 			oversized = p.Oversized(sent.size(), v.ended)
 		}
 	})
@@ -130,24 +130,24 @@ func (s *session) quotaExplains(l *lane, f failure) (explains bool) {
 	return explains
 }
 
-// factsOf describes to the judge how p failed.
+// factsOf describes to the classifier how p failed.
 func (s *session) factsOf(p *piece, f failure, v result) blame.Failure {
 	facts := blame.Failure{
-		Answer:  f.Answer,
-		History: p.history,
-		Start:   v.ticket.Started,
-		End:     v.ended,
-		Number:  v.ticket.Number,
-		Witness: s.drain.pacer.started() + 1, // the calls in flight may have reached the endpoint earlier
-		Records: p.len(),
-		Alone:   p.len() == 1 || s.drain.to.OneByOne,
-		Unsent:  f.unsent,
-		Waits:   v.wait > 0,
-		Quota:   s.quotaExplains(p.lane, f),
-		Passed:  p.spans[0].From.Before(p.lane.horizon),
+		Answer:     f.Answer,
+		History:    p.history,
+		Start:      v.permit.Started,
+		End:        v.ended,
+		Number:     v.permit.Number,
+		FirstLater: s.drain.pacer.started() + 1, // the calls in flight may have reached the endpoint earlier
+		Records:    p.len(),
+		Alone:      p.len() == 1 || s.drain.to.OneByOne,
+		Unsent:     f.unsent,
+		Waits:      v.wait > 0,
+		Quota:      s.quotaExplains(p.lane, f),
+		Passed:     p.spans[0].From.Before(p.lane.horizon),
 	}
 	if f.overtaken {
-		facts.Witness = v.ticket.Number
+		facts.FirstLater = v.permit.Number
 	}
 	return facts
 }
@@ -165,7 +165,7 @@ func (s *session) backOff(l *lane, f failure, v result, verdict blame.Verdict, p
 	case verdict.Lasting:
 		l.backoff.Hold(s.drain.pacer.started(), s.opts.waits(), v.ended)
 	default:
-		l.backoff.Fail(v.ticket, s.drain.pacer.started(), s.opts.waits(), v.ended)
+		l.backoff.Fail(v.permit, s.drain.pacer.started(), s.opts.waits(), v.ended)
 		if probeAt := verdict.History.Since.Add(order.Transient); probeAt.After(v.ended) {
 			l.backoff.Hurry(probeAt)
 		}

@@ -19,7 +19,7 @@ var errNoProgress = fmt.Errorf("no progress for drain.sink_timeout: %w", context
 
 // call is a call to Sink.Deliver. It implements sinks.Monitor.
 type call struct {
-	*pace.Ticket
+	*pace.Permit
 	loop      *loop
 	records   int
 	rule      order.Rule
@@ -48,17 +48,17 @@ func (c *call) deadline() time.Time {
 	return c.Started.Add(time.Duration(c.moved.Load()) + c.loop.opts.SinkTimeout)
 }
 
-// ticket asks the pace for a call of that size. See pacer.start.
-func (l *loop) ticket(lane pace.Lane, kind pace.Kind, size pace.Size, now time.Time) (*pace.Ticket, time.Time) {
+// permit asks the pace for a call of that size. See pacer.start.
+func (l *loop) permit(lane pace.Lane, kind pace.Kind, size pace.Size, now time.Time) (*pace.Permit, time.Time) {
 	return l.drain.pacer.start(l.worker, lane, kind, size, l.drain.to.requests(size.Records), now)
 }
 
 // call delivers b on another goroutine. It calls finish once, on the loop's, even if the sink panics or
 // never returns.
-func (l *loop) call(t *pace.Ticket, b sinks.Batch, rule order.Rule, finish func(result) pace.Failure) {
+func (l *loop) call(t *pace.Permit, b sinks.Batch, rule order.Rule, finish func(result) pace.Failure) {
 	to := l.drain.to
 	ctx, cancel := context.WithCancelCause(l.sinkCtx)
-	c := &call{Ticket: t, loop: l, records: len(b.Records), rule: rule, cancel: cancel, finish: finish}
+	c := &call{Permit: t, loop: l, records: len(b.Records), rule: rule, cancel: cancel, finish: finish}
 	turn, watchdog := l.drain.turns.Join(), l.drain.turns.Join()
 	c.watchdog = time.AfterFunc(l.opts.SinkTimeout, func() {
 		watchdog.Wait()
@@ -138,7 +138,7 @@ func (c *call) end(out []sinks.Outcome, now time.Time) {
 		canceled: l.sinkCtx.Err() != nil,
 		strict:   c.rule.Strict(),
 	})
-	v.ticket = c.Ticket
+	v.permit = c.Permit
 	v.ended = now
 	v.wait = min(v.wait, l.opts.RetryAfterMax)
 	l.report(v)
@@ -151,7 +151,7 @@ func (c *call) end(out []sinks.Outcome, now time.Time) {
 	}
 	c.watchdog.Stop()
 	delete(l.calls, c)
-	l.drain.pacer.end(l.worker, c.Ticket, a, now)
+	l.drain.pacer.end(l.worker, c.Permit, a, now)
 }
 
 // report tells the operator what went wrong in a call.

@@ -16,7 +16,7 @@ func (c *call) AwaitRequest(ctx context.Context) error {
 	if c.loop.opts.RequestRateLimit == 0 {
 		return nil
 	}
-	if first := !c.requested.Swap(true); first { // the ticket has paid for it
+	if first := !c.requested.Swap(true); first { // the permit has paid for it
 		return nil
 	}
 	var at time.Time
@@ -30,6 +30,6 @@ func (c *call) AwaitRequest(ctx context.Context) error {
 
 // AllowRetry reports whether the sink may repeat a failed request by itself.
 func (c *call) AllowRetry() (allowed bool) {
-	c.loop.drain.pacer.with(func(p *pace.Pace) { allowed = p.AllowRetryWithin(c.Ticket) })
+	c.loop.drain.pacer.with(func(p *pace.Pace) { allowed = p.AllowRetryWithin(c.Permit) })
 	return allowed
 }

@@ -150,7 +150,7 @@ func (p *piece) overflow() (all []*piece) {
 func (s *session) returnToOverflow(p *piece, v result) {
 	p.stage = overflow
 	p.failed = v.ended
-	took := v.ended.Sub(v.ticket.Started)
+	took := v.ended.Sub(v.permit.Started)
 	s.jobs.recheckAt = v.ended.Add(max(s.opts.BackoffMax, 10*took, v.wait)) // a small share of the time
 }
 

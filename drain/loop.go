@@ -177,7 +177,7 @@ func (l *loop) close() {
 	close(l.exited)
 	for c := range l.calls {
 		c.watchdog.Stop()
-		l.drain.pacer.end(l.worker, c.Ticket, pace.Answer{}, time.Now())
+		l.drain.pacer.end(l.worker, c.Permit, pace.Answer{}, time.Now())
 	}
 	l.drain.pacer.leave(l.worker)
 

@@ -23,10 +23,10 @@ type waiter struct {
 	asked  bool // again, since the worker's last call of rest
 }
 
-// start returns a ticket if w may call the sink now. Otherwise it returns when to ask again, or the zero
+// start returns a permit if w may call the sink now. Otherwise it returns when to ask again, or the zero
 // time if w will be woken.
 func (p *pacer) start(w *worker, lane pace.Lane, kind pace.Kind, size pace.Size, requests int, now time.Time,
-) (*pace.Ticket, time.Time) {
+) (*pace.Permit, time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	again, ok := p.pace.Ask(lane, kind, now)
@@ -94,7 +94,7 @@ func (p *pacer) wakeOthersLocked(w *worker) {
 }
 
 // end reports the answer to a call of w.
-func (p *pacer) end(w *worker, t *pace.Ticket, a pace.Answer, now time.Time) {
+func (p *pacer) end(w *worker, t *pace.Permit, a pace.Answer, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pace.End(t, a, now)

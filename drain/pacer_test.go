@@ -10,14 +10,14 @@ import (
 func TestAWorkerThatLeavesGivesUpItsTurn(t *testing.T) {
 	p, now := &pacer{pace: pace.New(pace.Limits{Requests: 1, RequestsPerShard: 1, Timeout: time.Minute})}, time.Now()
 	first, second := new(worker), new(worker)
-	start := func(w *worker, shard int) *pace.Ticket {
-		ticket, _ := p.start(w, pace.Lane{Shard: shard}, pace.Delivery, pace.Size{}, 1, now)
-		return ticket
+	start := func(w *worker, shard int) *pace.Permit {
+		permit, _ := p.start(w, pace.Lane{Shard: shard}, pace.Delivery, pace.Size{}, 1, now)
+		return permit
 	}
-	ticket := start(first, 0)
+	permit := start(first, 0)
 	start(second, 1)
 	now = now.Add(time.Millisecond)
-	p.end(first, ticket, pace.Answer{Accepted: 1}, now)
+	p.end(first, permit, pace.Answer{Accepted: 1}, now)
 	if start(first, 0) != nil {
 		t.Fatal("the first worker has taken the second's turn")
 	}

@@ -141,7 +141,7 @@ func waitingOf(l *deadletter.Letter, rule order.Rule, now time.Time) waitingLett
 	if l.Requeued {
 		w.reason = schedule.Requeued
 	} else if isDeferred(l) {
-		w.reason = schedule.Deferred
+		w.reason = schedule.Spilled
 	}
 	return w
 }
@@ -166,7 +166,7 @@ func (p *parking) scheduleLocked(l *parkedLane, w waitingLetter) {
 
 // accepted notes an accepted request of a shard. wasRejected says that the endpoint had rejected it before,
 // and flaky that many requests fail at random.
-func (p *parking) accepted(id pace.Lane, w schedule.Witness, wasRejected, flaky bool) {
+func (p *parking) accepted(id pace.Lane, w schedule.Success, wasRejected, flaky bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := p.laneLocked(id)
@@ -180,7 +180,7 @@ func (p *parking) accepted(id pace.Lane, w schedule.Witness, wasRejected, flaky 
 	}
 }
 
-func (p *parking) acceptedLocked(l *parkedLane, w schedule.Witness) {
+func (p *parking) acceptedLocked(l *parkedLane, w schedule.Success) {
 	l.queue.Accepted(w)
 	l.reopen()
 	if len(p.letters) == 0 {

@@ -15,9 +15,9 @@ func TestAnotherSendersSuccessIsEvidenceAgainstAParkedRecord(t *testing.T) {
 		p.reset()
 		now := time.Now()
 		p.add(quiet, []deadletter.Letter{{Parked: true, Attempts: 1, Died: now}}, nil, now)
-		success := schedule.Witness{Start: now.Add(time.Minute), End: now.Add(time.Minute)}
+		success := schedule.Success{Start: now.Add(time.Minute), End: now.Add(time.Minute)}
 		p.accepted(busy.in(0), success, false, false)
-		if got := p.lanes[quiet.in(0)].queue.Witness() == success; got != want {
+		if got := p.lanes[quiet.in(0)].queue.LastSuccess() == success; got != want {
 			t.Errorf("a success of %+v is a witness: %v, want %v", busy, got, want)
 		}
 	}

@@ -126,7 +126,7 @@ func (s *session) sendProbe(l *lane, now time.Time) time.Time {
 		}
 		kind = pace.Delivery
 	}
-	t, again := s.ticket(l.Lane, kind, p.size(), now)
+	t, again := s.permit(l.Lane, kind, p.size(), now)
 	if t != nil {
 		l.probe.loaded = nil
 		l.probe.newest = l.probe.tries
@@ -147,14 +147,14 @@ func (s *session) finishProbe(p *piece, v result) pace.Failure {
 	l := p.lane
 	l.probe.underWay = false
 	if v.refusal() != pace.None && l.probe.Throttled() {
-		l.backoff.Fail(v.ticket, s.drain.pacer.started(), s.opts.waits(), v.ended)
+		l.backoff.Fail(v.permit, s.drain.pacer.started(), s.opts.waits(), v.ended)
 		return v.failures[0].ofEndpoint(&l.backoff)
 	}
 	if v.delivered == 0 {
 		if oldest := s.oldestOf(l); oldest != nil && oldest.spans[0].From == p.spans[0].From {
 			l.probe.failedHead = p.spans[0].From
 		}
-		l.probe.Failed(v.ended.Sub(v.ticket.Started) + v.wait)
+		l.probe.Failed(v.ended.Sub(v.permit.Started) + v.wait)
 		s.separateFirst(p, v.outcomes[0])
 		if len(v.failures) == 0 {
 			return pace.None

@@ -15,7 +15,7 @@ import (
 
 // result groups the records of a call by their outcomes. It names them by their index in the batch.
 type result struct {
-	ticket   *pace.Ticket
+	permit   *pace.Permit
 	ended    time.Time
 	outcomes []sinks.Outcome
 
@@ -49,8 +49,8 @@ type circumstances struct {
 
 func (v result) isDelivered(i int) bool { return v.outcomes[i].Verdict == sinks.Delivered }
 
-func (v result) witness() schedule.Witness {
-	return schedule.Witness{Start: v.ticket.Started, End: v.ended}
+func (v result) witness() schedule.Success {
+	return schedule.Success{Start: v.permit.Started, End: v.ended}
 }
 
 // validOutcomes reports whether out has exactly one valid outcome for each of n records.

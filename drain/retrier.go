@@ -34,7 +34,7 @@ type retry struct {
 	lane    *parkedLane
 	entries []*entry
 	letters []*deadletter.Letter
-	witness schedule.Witness // of the lane, at the start
+	witness schedule.Success // of the lane, at the start
 }
 
 func (c retry) batch() (batch items) {
@@ -82,7 +82,7 @@ func (r *retrier) step(now time.Time) time.Time {
 	var attempt time.Time
 	deferred := 0
 	for _, l := range turn.Sorted(r.drain.turns, maps.All(r.parking.lanes), pace.Lane.Compare) {
-		deferred += l.queue.Deferred()
+		deferred += l.queue.Spilled()
 		if !r.disk.busy { // readPage may be using the lists
 			next = earliest(next, l.unscheduled.endRest(now))
 		}
@@ -122,7 +122,7 @@ func (r *retrier) mostCalls(l *parkedLane) (calls int) {
 	if l.rule.Sequential() {
 		return 1
 	}
-	r.drain.pacer.with(func(p *pace.Pace) { calls = p.Load() })
+	r.drain.pacer.with(func(p *pace.Pace) { calls = p.Concurrency() })
 	if l.failures == 0 && l.size > 1 {
 		return calls + 1 // one more asks the pace to rise
 	}
@@ -161,13 +161,13 @@ func (r *retrier) sendNext(l *parkedLane, now time.Time) (again time.Time, ok bo
 		r.readDue(l, now)
 		return time.Time{}, false
 	}
-	c := retry{lane: l, letters: letters, witness: l.queue.Witness()}
+	c := retry{lane: l, letters: letters, witness: l.queue.LastSuccess()}
 	c.letters = letters[:c.batch().fitting(limit)]
 	c.entries = l.queue.Take(len(c.letters), now)
 	taken := c.batch().size()
 	r.extend(&c, pace.Size{Records: limit.Records - taken.Records, Bytes: limit.Bytes - taken.Bytes})
 	batch := c.batch()
-	t, again := r.ticket(l.Lane, pace.Delivery, batch.size(), now)
+	t, again := r.permit(l.Lane, pace.Delivery, batch.size(), now)
 	if t == nil {
 		l.queue.Return(c.entries)
 		return again, false
@@ -184,10 +184,10 @@ func (r *retrier) sendNext(l *parkedLane, now time.Time) (again time.Time, ok bo
 func (r *retrier) finish(c retry, v result) (forPace pace.Failure) {
 	l := c.lane
 	l.calls--
-	l.backoff.End(v.ticket)
+	l.backoff.End(v.permit)
 	r.inFlight -= len(c.entries)
 	heldBack := l.queue.InOrder()
-	deferred := c.entries[0].Reason == schedule.Deferred
+	deferred := c.entries[0].Reason == schedule.Spilled
 	suspects := slices.ContainsFunc(c.entries, func(e *entry) bool { return e.Reason == schedule.Suspect })
 
 	if v.delivered > 0 {
@@ -246,15 +246,15 @@ func (r *retrier) failed(c retry, f failure, v result) {
 		return
 	}
 	facts := schedule.Failure{
-		Start:     v.ticket.Started,
-		End:       v.ended,
-		Witness:   c.witness,
-		Rejected:  f.Class.Objects(),
-		Curable:   r.drain.to.Forwards && !f.Class.Objects(), // a hub or a broker says so if a refusal is final
-		Doubted:   r.parking.doubt.Active(v.ended),
-		Throttled: f.Class == blame.Throttled,
-		Flaky:     l.flaky && f.Class == blame.Failed,
-		Patience:  max(f.Class.Patience(l.rule), order.Transient),
+		Start:       v.permit.Started,
+		End:         v.ended,
+		LastSuccess: c.witness,
+		Rejected:    f.Class.Objects(),
+		Curable:     r.drain.to.Forwards && !f.Class.Objects(), // a hub or a broker says so if a refusal is final
+		Doubted:     r.parking.doubt.Active(v.ended),
+		Throttled:   f.Class == blame.Throttled,
+		Flaky:       l.flaky && f.Class == blame.Failed,
+		Patience:    max(f.Class.Patience(l.rule), order.Transient),
 	}
 	changes := &r.disk.changes
 	for _, i := range f.records {
@@ -295,7 +295,7 @@ func (r *retrier) backOff(l *parkedLane, f failure, v result, deferred bool) {
 	}
 	rest := v.wait
 	if f.Class == blame.TimedOut {
-		rest = v.ended.Sub(v.ticket.Started) // letters that hang get at most half of the time
+		rest = v.ended.Sub(v.permit.Started) // letters that hang get at most half of the time
 	}
 	if until := v.ended.Add(rest); until.After(l.restUntil) {
 		l.restUntil = until
@@ -310,6 +310,6 @@ func (r *retrier) backOff(l *parkedLane, f failure, v result, deferred bool) {
 	case f.Class == blame.Denied:
 		l.backoff.Hold(r.drain.pacer.started(), r.opts.waits(), v.ended)
 	default:
-		l.backoff.Fail(v.ticket, r.drain.pacer.started(), r.opts.waits(), v.ended)
+		l.backoff.Fail(v.permit, r.drain.pacer.started(), r.opts.waits(), v.ended)
 	}
 }

@@ -97,7 +97,7 @@ func (r *retrier) job(work func() error, done func(err error, now time.Time)) {
 // startJob starts a write or a scan if one is due. It returns when to call it again, or the zero time.
 func (r *retrier) startJob(now time.Time) time.Time {
 	d := &r.disk
-	d.changes.reprieved = append(d.changes.reprieved, r.parking.doubt.Reprieved(now)...)
+	d.changes.reprieved = append(d.changes.reprieved, r.parking.doubt.ToRequeue(now)...)
 	switch {
 	case d.busy:
 	case !d.changes.empty() && d.writeAt.After(now):

@@ -78,7 +78,7 @@ func (p *parking) addScannedLocked(l *parkedLane, w waitingLetter) {
 	case isKnown && isRequeued:
 		known.lane.queue.Requeue(known.entry)
 	case isKnown:
-	case w.inOrder || w.reason == schedule.Deferred || p.roomLocked(l) > 0:
+	case w.inOrder || w.reason == schedule.Spilled || p.roomLocked(l) > 0:
 		p.scheduleLocked(l, w)
 	case isRequeued:
 		l.unscheduled.due.push(w.ref)

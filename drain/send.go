@@ -43,7 +43,7 @@ func (s *session) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 		return time.Time{}, true
 	}
 	limit := s.drain.to.callSize(s.drain.pacer, l.stream)
-	if p.history.Suspect && l.judge.Singly() {
+	if p.history.Suspect && l.classifier.Singly() {
 		limit.Records = 1
 	}
 	p = s.topUp(p, limit)
@@ -55,7 +55,7 @@ func (s *session) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 		return time.Time{}, false
 	}
 	kind, changesAt := s.kindOf(p, now)
-	t, again := s.ticket(l.Lane, kind, head.size(), now)
+	t, again := s.permit(l.Lane, kind, head.size(), now)
 	if t == nil {
 		return earliest(again, changesAt), false
 	}
@@ -101,7 +101,7 @@ func (s *session) whoseTurn(i int) *piece {
 }
 
 // send starts one attempt at p.
-func (s *session) send(p *piece, t *pace.Ticket, finish func(*piece, result) pace.Failure) {
+func (s *session) send(p *piece, t *pace.Permit, finish func(*piece, result) pace.Failure) {
 	p.stage = sending
 	p.tries++
 	if p.key == (record.ID{}) {

@@ -32,7 +32,7 @@ type session struct {
 type lane struct {
 	pace.Lane
 	stream
-	judge       blame.Judge
+	classifier  blame.Classifier
 	backoff     pace.Backoff
 	probe       probe
 	trouble     Trouble
@@ -43,7 +43,7 @@ type lane struct {
 	lastCall    time.Time    // when the last one started
 	horizon     wab.Position // the end of the newest accepted record
 	suspectLast bool         // the last call was for suspects
-	mistakes    int          // those of parking that the judge has been told of
+	mistakes    int          // those of parking that the classifier has been told of
 
 	stalled    bool      // it waits for reasons of its own; see bypass.go
 	passedAt   time.Time // since when other lanes have gone past it
@@ -55,9 +55,9 @@ func (s *session) laneOf(of stream) *lane {
 	if s.byStream[of] == nil {
 		letters := s.drain.dead.Stats()
 		s.byStream[of] = &lane{
-			Lane:   of.in(s.shard.number),
-			stream: of,
-			judge:  blame.NewJudge(of.rule, int(letters.Parked+letters.Requeued)),
+			Lane:       of.in(s.shard.number),
+			stream:     of,
+			classifier: blame.NewClassifier(of.rule, int(letters.Parked+letters.Requeued)),
 		}
 		s.lanes = append(s.lanes, s.byStream[of])
 	}

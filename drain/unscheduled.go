@@ -73,7 +73,7 @@ func (u *unscheduled) endRest(now time.Time) time.Time {
 
 // roomLocked returns how many more letters l may schedule. It is negative if there are too many.
 func (p *parking) roomLocked(l *parkedLane) int {
-	inLane := l.queue.Len() - l.queue.Deferred()
+	inLane := l.queue.Len() - l.queue.Spilled()
 	return max(p.capacity-len(p.letters), minScheduledInLane-inLane)
 }
 

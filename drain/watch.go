@@ -54,7 +54,7 @@ func (s *session) kindOf(p *piece, now time.Time) (kind pace.Kind, skipsAt time.
 	var hasQuota bool
 	s.drain.pacer.with(func(p *pace.Pace) { hasQuota = p.HasLowQuota(l.Stream) })
 	switch at := l.lastCall.Add(slowLook); {
-	case hasQuota && l.judge.Reopens():
+	case hasQuota && l.classifier.Reopens():
 		return pace.Delivery, time.Time{}
 	case at.After(now):
 		return pace.Delivery, at
@@ -70,11 +70,11 @@ func (s *session) watchForNew(l *lane, f blame.Failure) {
 	}
 	mayOvertake := l.rule.Limit(order.Denied) != order.Forever
 	// Records that are always throttled also look like a low quota to the pace. A real one accepts them later.
-	provenQuota := f.Quota && l.judge.Reopens()
+	provenQuota := f.Quota && l.classifier.Reopens()
 	switch {
 	case !mayOvertake, f.Unsent:
 		*w = watch{}
-	case l.backoff.Held() && l.judge.WasAccepting():
+	case l.backoff.Held() && l.classifier.WasAccepting():
 		w.lookEvery(min(s.opts.BackoffMin, order.Transient), f.End)
 	case l.backoff.Held():
 		w.lookEvery(order.Transient, f.End)

@@ -1,14 +1,14 @@
 // Package blame decides whether the records or the endpoint are at fault when a request fails. It has no
 // I/O and no clock, and does not decide when anything is sent.
 //
-// A failure does not show who is at fault, and a Judge does not wait until it is sure. It only does what
-// is cheap to undo: it halves a request, or parks a record to be retried later. The first row that fits
+// A failure does not show who is at fault, and a Classifier does not wait until it is sure. It only does what
+// is cheap to undo: it bisects a request, or parks a record to be retried later. The first row that fits
 // applies:
 //
 //	the request                                        cause      fate
 //	did not reach the endpoint                         Endpoint   retry
-//	is too large, and has several records              Records    halve
-//	points at its records, and there is credit left    Records    retry; after its tries, halve or park
+//	is too large, and has several records              Records    bisect
+//	points at its records, and there is credit left    Records    retry; after its tries, bisect or park
 //	timed out while a later one was accepted           Chance     retry
 //	is one of no more failures in a row than usual     Chance     retry
 //	fails otherwise                                    Endpoint   retry, and probe (see Prober)
@@ -32,7 +32,7 @@ const (
 	RunCredit = 20_000
 	// memory is how long the answer that bad records get is remembered.
 	memory = time.Minute
-	// usualTries is how often a request fails before it is halved or parked, if none fails at random.
+	// usualTries is how often a request fails before it is bisected or parked, if none fails at random.
 	usualTries = 2
 	// sureAfter is how many records are parked for an answer that is often random, before others lose their second
 	// try. Only a second try that succeeds shows noise, so without any, a wrong guess would confirm itself.
@@ -96,12 +96,12 @@ type History struct {
 	// Suspect is set once a failure was blamed on them.
 	Suspect bool
 
-	witness uint64 // Failure.Witness of their last failure
-	strikes int    // failures with an accepted request between them and the failure before
-	halved  bool
-	fails   int   // failures of exactly this request
-	tries   int   // those that were blamed on its records
-	class   Class // of the last one
+	firstLater uint64 // Failure.FirstLater of their last failure
+	strikes    int    // failures with an accepted request between them and the failure before
+	bisected   bool
+	fails      int   // failures of exactly this request
+	tries      int   // those that were blamed on its records
+	class      Class // of the last one
 
 	// passedThrottled is set if a strike was for being throttled. Other strikes do not explain a 429 or a 503.
 	passedThrottled bool
@@ -131,14 +131,14 @@ type Failure struct {
 	Start, End time.Time
 	// Number counts the requests as they start.
 	Number uint64
-	// Witness is the lowest number of a request that reaches the endpoint after this one did.
-	Witness uint64
-	Records int
-	Alone   bool // each record had a request to itself
-	Unsent  bool // nothing reached the endpoint
-	Waits   bool // the endpoint named a time to retry
-	Quota   bool // a known quota may explain it
-	Passed  bool // a later record has been accepted
+	// FirstLater is the lowest number of a request that reaches the endpoint after this one did.
+	FirstLater uint64
+	Records    int
+	Alone      bool // each record had a request to itself
+	Unsent     bool // nothing reached the endpoint
+	Waits      bool // the endpoint named a time to retry
+	Quota      bool // a known quota may explain it
+	Passed     bool // a later record has been accepted
 }
 
 // Cause is who is taken to be at fault.
@@ -157,8 +157,8 @@ type Fate uint8
 const (
 	// Retry sends them again.
 	Retry Fate = iota
-	// Halve sends them in two halves.
-	Halve
+	// Bisect sends them in two halves.
+	Bisect
 	// Park sets Verdict.Parked of them aside, and retries the others.
 	Park
 )
@@ -173,13 +173,13 @@ type Verdict struct {
 	Lasting bool
 }
 
-// Judge is what is known about the records of one lane. It is not safe for concurrent use.
-type Judge struct {
+// Classifier is what is known about the records of one lane. It is not safe for concurrent use.
+type Classifier struct {
 	rule     order.Rule
 	accepted uint64 // the highest number of an accepted request
 	streak   int    // failures since then
 	last     Answer // of the last failure
-	lastFrom uint64 // Failure.Witness of the first in a row with that answer
+	lastFrom uint64 // Failure.FirstLater of the first in a row with that answer
 	passes   int    // accepted requests in a row that went past records that keep failing alike
 	passed   Answer // what those records get
 	spent    int    // credit
@@ -192,109 +192,109 @@ type Judge struct {
 	parking  bool // no request was accepted since then
 }
 
-// NewJudge returns a Judge. The records that are parked already count against its credit, so that
+// NewClassifier returns a Classifier. The records that are parked already count against its credit, so that
 // restarts during an outage do not park more and more.
-func NewJudge(rule order.Rule, parked int) Judge {
-	return Judge{rule: rule, spent: min(parked, Credit)}
+func NewClassifier(rule order.Rule, parked int) Classifier {
+	return Classifier{rule: rule, spent: min(parked, Credit)}
 }
 
 // Accepted notes an accepted request. passing says that it went past records that keep failing.
-func (j *Judge) Accepted(number uint64, h History, passing bool) {
-	j.accepted = max(j.accepted, number)
-	if j.last != j.passed { // the earlier passes say nothing about this answer, which may be that of an outage
-		j.passes = 0
+func (c *Classifier) Accepted(number uint64, h History, passing bool) {
+	c.accepted = max(c.accepted, number)
+	if c.last != c.passed { // the earlier passes say nothing about this answer, which may be that of an outage
+		c.passes = 0
 	}
-	j.passes++
-	tooEarly := number < j.lastFrom // it may have arrived just before an outage
+	c.passes++
+	tooEarly := number < c.lastFrom // it may have arrived just before an outage
 	if !passing || tooEarly {
-		j.passes = 0
+		c.passes = 0
 	}
-	j.passed = j.last
-	if wasThrottled := h.fails > 0 && h.class == Throttled; wasThrottled && j.streak > 0 {
-		j.reopened++
+	c.passed = c.last
+	if wasThrottled := h.fails > 0 && h.class == Throttled; wasThrottled && c.streak > 0 {
+		c.reopened++
 	}
-	j.parking = false
-	j.streak = 0
-	j.spent = 0
+	c.parking = false
+	c.streak = 0
+	c.spent = 0
 	if h.Suspect {
-		j.parked = 0
+		c.parked = 0
 	}
-	for class := range j.noise {
-		j.noise[class] -= j.noise[class] / noiseSpan
+	for class := range c.noise {
+		c.noise[class] -= c.noise[class] / noiseSpan
 	}
-	j.addNoise(h.class, min(h.fails, mostFails))
+	c.addNoise(h.class, min(h.fails, mostFails))
 	if h.tries > 0 { // it was blamed, and wrongly
-		j.addNoise(h.class, mostFails)
+		c.addNoise(h.class, mostFails)
 	}
 }
 
 // Mistaken notes that a parked record was accepted.
-func (j *Judge) Mistaken(now time.Time) {
-	if now.Before(j.badUntil) {
-		j.addNoise(j.bad.Class, mostFails)
-		j.badUntil = time.Time{}
+func (c *Classifier) Mistaken(now time.Time) {
+	if now.Before(c.badUntil) {
+		c.addNoise(c.bad.Class, mostFails)
+		c.badUntil = time.Time{}
 	}
-	j.parking = false
-	j.parked = 0
+	c.parking = false
+	c.parked = 0
 }
 
-func (j *Judge) addNoise(class Class, fails int) {
-	j.noise[class] = min(j.noise[class]+float64(fails), mostNoise)
+func (c *Classifier) addNoise(class Class, fails int) {
+	c.noise[class] = min(c.noise[class]+float64(fails), mostNoise)
 }
 
 // byChance returns how many failures of a class in a row say nothing.
-func (j *Judge) byChance(class Class) int {
+func (c *Classifier) byChance(class Class) int {
 	const forgotten = 0.05
-	return int(math.Ceil(j.noise[class] - forgotten))
+	return int(math.Ceil(c.noise[class] - forgotten))
 }
 
 // Reopens reports whether the endpoint has repeatedly accepted a request that it had throttled, as a quota does. A
 // few such recoveries may have been outages.
-func (j *Judge) Reopens() bool { return j.reopened >= quotaProof }
+func (c *Classifier) Reopens() bool { return c.reopened >= quotaProof }
 
 // Noisy reports whether many requests fail in that way at random.
-func (j *Judge) Noisy(class Class) bool { return j.byChance(class) > usualTries }
+func (c *Classifier) Noisy(class Class) bool { return c.byChance(class) > usualTries }
 
 // FailedAtRandom reports whether a request that is accepted had failed as it is, in a way that is noisy.
-func (j *Judge) FailedAtRandom(h History) bool { return h.fails > 0 && j.Noisy(h.class) }
+func (c *Classifier) FailedAtRandom(h History) bool { return h.fails > 0 && c.Noisy(h.class) }
 
 // Flaky reports whether more requests have failed at random than one outage explains.
-func (j *Judge) Flaky() bool { return j.byChance(Failed) > mostFails }
+func (c *Classifier) Flaky() bool { return c.byChance(Failed) > mostFails }
 
 // WasAccepting reports whether the failures since the last accepted request are few enough to be bad records.
-func (j *Judge) WasAccepting() bool { return j.accepted > 0 && j.streak <= Credit }
+func (c *Classifier) WasAccepting() bool { return c.accepted > 0 && c.streak <= Credit }
 
-// Singly reports whether suspects should be sent one by one. In a run of bad records, halving would cost
+// Singly reports whether suspects should be sent one by one. In a run of bad records, bisecting would cost
 // two requests for each.
-func (j *Judge) Singly() bool { return j.parked > 2 }
+func (c *Classifier) Singly() bool { return c.parked > 2 }
 
 // Failed follows the table in the package comment.
-func (j *Judge) Failed(f Failure) Verdict {
-	overtaken := f.Class == TimedOut && j.accepted > f.Number
+func (c *Classifier) Failed(f Failure) Verdict {
+	overtaken := f.Class == TimedOut && c.accepted > f.Number
 	if !overtaken {
-		j.streak++
+		c.streak++
 	}
-	f.History = j.excuse(f)
+	f.History = c.excuse(f)
 	v := Verdict{History: f.History}
 	if f.Unsent {
 		v.Lasting = f.Class == Denied
 		return v
 	}
-	if f.Answer != j.last {
-		j.last = f.Answer
-		j.lastFrom = f.Witness
+	if f.Answer != c.last {
+		c.last = f.Answer
+		c.lastFrom = f.FirstLater
 	}
-	v.History = j.after(f)
+	v.History = c.after(f)
 	switch {
 	case f.Class == TooLarge && !f.Alone:
 		v.Cause = Records
-		v.Fate = Halve
-	case j.pointsAtRecords(f, v.History) && j.credit(f) > 0:
-		v = j.blameRecords(f, v.History)
-	case overtaken, j.streak <= j.byChance(f.Class):
+		v.Fate = Bisect
+	case c.pointsAtRecords(f, v.History) && c.credit(f) > 0:
+		v = c.blameRecords(f, v.History)
+	case overtaken, c.streak <= c.byChance(f.Class):
 		v.Cause = Chance
 	default:
-		rejectsAll := f.Class.Objects() && j.streak > j.spent+Credit && f.End.Sub(v.History.Since) >= memory
+		rejectsAll := f.Class.Objects() && c.streak > c.spent+Credit && f.End.Sub(v.History.Since) >= memory
 		v.Lasting = f.Class == Denied || rejectsAll
 	}
 	return v
@@ -302,27 +302,27 @@ func (j *Judge) Failed(f Failure) Verdict {
 
 // excuse returns f.History with the time for which a lane with order.Long could not reach the endpoint, or was
 // throttled or denied. Otherwise a single error at the end of such an outage would let later records overtake.
-func (j *Judge) excuse(f Failure) History {
+func (c *Classifier) excuse(f Failure) History {
 	h := f.History
-	if j.rule.Patience != order.Long {
+	if c.rule.Patience != order.Long {
 		return h
 	}
 	if !h.excusedSince.IsZero() && !h.Since.IsZero() {
 		h.excused += f.Start.Sub(h.excusedSince)
 	}
 	h.excusedSince = time.Time{}
-	if f.Unsent || f.Class.Patience(j.rule) == order.Forever {
+	if f.Unsent || f.Class.Patience(c.rule) == order.Forever {
 		h.excusedSince = f.Start
 	}
 	return h
 }
 
 // after returns the history of the records after f.
-func (j *Judge) after(f Failure) History {
+func (c *Classifier) after(f Failure) History {
 	h := f.History
 	if h.Since.IsZero() {
 		h.Since = f.Start
-	} else if j.accepted >= h.witness {
+	} else if c.accepted >= h.firstLater {
 		h.strikes++
 		if h.class == Throttled {
 			h.passedThrottled = true
@@ -331,20 +331,20 @@ func (j *Judge) after(f Failure) History {
 	if f.Class != h.class {
 		h.fails = 0
 	}
-	h.witness = f.Witness
+	h.firstLater = f.FirstLater
 	h.class = f.Class
 	h.fails++
 	return h
 }
 
 // known reports whether a record was lately parked for the same answer.
-func (j *Judge) known(f Failure) bool {
-	lately := j.parking || f.Start.Before(j.badUntil)
-	return f.Answer == j.bad && lately
+func (c *Classifier) known(f Failure) bool {
+	lately := c.parking || f.Start.Before(c.badUntil)
+	return f.Answer == c.bad && lately
 }
 
-func (j *Judge) pointsAtRecords(f Failure, h History) bool {
-	patience := f.Class.Patience(j.rule)
+func (c *Classifier) pointsAtRecords(f Failure, h History) bool {
+	patience := f.Class.Patience(c.rule)
 	failing := h.unexcused(f.End)
 	if !f.Alone { // halves stay in order
 		patience = f.Class.Patience(order.Rule{})
@@ -355,57 +355,57 @@ func (j *Judge) pointsAtRecords(f Failure, h History) bool {
 		return false
 	case f.Quota && h.strikes <= quotaStrikes:
 		return false
-	case f.Class.Objects() || j.known(f):
+	case f.Class.Objects() || c.known(f):
 		return true
 	case f.Class == Throttled && !h.passedThrottled:
 		return false
 	}
-	return h.strikes > j.byChance(f.Class) && failing >= patience
+	return h.strikes > c.byChance(f.Class) && failing >= patience
 }
 
 // credit returns how many more failures like f may be blamed on records.
-func (j *Judge) credit(f Failure) int {
+func (c *Classifier) credit(f Failure) int {
 	// One pass may be the probe with which an outage has ended.
-	inRun := j.passes > 1 || j.passes == 1 && f.Class.Objects()
-	if inRun && f.Passed && f.Answer == j.passed && !j.Noisy(f.Class) {
-		return RunCredit - j.spent
+	inRun := c.passes > 1 || c.passes == 1 && f.Class.Objects()
+	if inRun && f.Passed && f.Answer == c.passed && !c.Noisy(f.Class) {
+		return RunCredit - c.spent
 	}
-	return Credit - j.spent
+	return Credit - c.spent
 }
 
-func (j *Judge) blameRecords(f Failure, h History) Verdict {
+func (c *Classifier) blameRecords(f Failure, h History) Verdict {
 	h.Suspect = true
 	h.tries++
 	v := Verdict{Cause: Records, History: h}
 	switch {
-	case h.tries < j.tries(f, h):
+	case h.tries < c.tries(f, h):
 	case f.Alone:
 		v.Fate = Park
-		v.Parked = min(f.Records, j.credit(f))
-		j.parked += v.Parked
-		if !j.known(f) {
-			j.badCount = 0
+		v.Parked = min(f.Records, c.credit(f))
+		c.parked += v.Parked
+		if !c.known(f) {
+			c.badCount = 0
 		}
-		j.badCount += v.Parked
-		j.bad = f.Answer
-		j.parking = true
-		j.badUntil = f.End.Add(memory)
-		j.noise[f.Class] -= j.noise[f.Class] / noiseSpan
+		c.badCount += v.Parked
+		c.bad = f.Answer
+		c.parking = true
+		c.badUntil = f.End.Add(memory)
+		c.noise[f.Class] -= c.noise[f.Class] / noiseSpan
 	default:
-		v.Fate = Halve
-		v.History.halved = true
+		v.Fate = Bisect
+		v.History.bisected = true
 	}
-	j.spent += max(v.Parked, 1)
+	c.spent += max(v.Parked, 1)
 	return v
 }
 
-// tries returns how often a request fails before it is halved or parked.
-func (j *Judge) tries(f Failure, h History) int {
+// tries returns how often a request fails before it is bisected or parked.
+func (c *Classifier) tries(f Failure, h History) int {
 	oftenRandom := f.Class == Failed || f.Class == Throttled
-	searching := h.halved && !f.Alone && !oftenRandom
-	sure := j.known(f) && (!oftenRandom || j.badCount >= sureAfter)
+	searching := h.bisected && !f.Alone && !oftenRandom
+	sure := c.known(f) && (!oftenRandom || c.badCount >= sureAfter)
 	if sure || searching {
-		return 1 + j.byChance(f.Class)
+		return 1 + c.byChance(f.Class)
 	}
-	return usualTries + j.byChance(f.Class)
+	return usualTries + c.byChance(f.Class)
 }

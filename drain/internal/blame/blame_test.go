@@ -18,29 +18,29 @@ var (
 // request is one request that fails again and again, a second apart.
 type request struct {
 	Failure
-	judge  Judge
-	prober Prober
+	classifier Classifier
+	prober     Prober
 }
 
 func newRequest(rule order.Rule, class Class, records int) *request {
 	f := Failure{Answer: Answer{Class: class, Status: 1}, Records: records, Alone: records == 1, End: time.Unix(1e9, 0)}
-	return &request{Failure: f, judge: NewJudge(rule, 0)}
+	return &request{Failure: f, classifier: NewClassifier(rule, 0)}
 }
 
 func (r *request) fail() Verdict {
 	r.Number++
-	r.Witness = r.Number + 1
+	r.FirstLater = r.Number + 1
 	r.Start = r.End
 	r.End = r.End.Add(time.Second)
-	v := r.judge.Failed(r.Failure)
-	r.prober.Consider(&r.judge, r.Failure, v)
+	v := r.classifier.Failed(r.Failure)
+	r.prober.Consider(&r.classifier, r.Failure, v)
 	r.History = v.History
 	return v
 }
 
 func (r *request) acceptAnother() {
 	r.Number++
-	r.judge.Accepted(r.Number, History{}, false)
+	r.classifier.Accepted(r.Number, History{}, false)
 }
 
 func TestWhenRecordsAreHalvedOrParked(t *testing.T) {
@@ -55,14 +55,14 @@ func TestWhenRecordsAreHalvedOrParked(t *testing.T) {
 		fate       Fate
 		failures   int
 	}{
-		"too large":               {newRequest(unordered, TooLarge, 8), false, Halve, 1},
-		"rejected":                {newRequest(unordered, Rejected, 8), false, Halve, 2},
+		"too large":               {newRequest(unordered, TooLarge, 8), false, Bisect, 1},
+		"rejected":                {newRequest(unordered, Rejected, 8), false, Bisect, 2},
 		"rejected alone":          {newRequest(unordered, Rejected, 1), false, Park, 2},
 		"an outage":               {newRequest(unordered, Failed, 8), false, Retry, never},
 		"fails while others pass": {newRequest(unordered, Failed, 1), true, Park, 3},
 		"the same in order":       {newRequest(inOrder, Failed, 1), true, Park, 11},
-		"throttled":               {newRequest(unordered, Throttled, 8), true, Halve, 11},
-		"throttled by a quota":    {underQuota, true, Halve, 19},
+		"throttled":               {newRequest(unordered, Throttled, 8), true, Bisect, 11},
+		"throttled by a quota":    {underQuota, true, Bisect, 19},
 		"a throttled metric":      {newRequest(series, Throttled, 1), true, Retry, never},
 		"never overtaken":         {newRequest(strict, Rejected, 1), true, Retry, never},
 		"not sent":                {unsent, true, Retry, never},
@@ -83,7 +83,7 @@ func TestWhenRecordsAreHalvedOrParked(t *testing.T) {
 func TestAnEndpointThatRejectsEverythingUsesUpTheCredit(t *testing.T) {
 	for before, want := range map[int]int{0: 31, 1000: 0} {
 		r := newRequest(unordered, Rejected, 1)
-		r.judge = NewJudge(unordered, before)
+		r.classifier = NewClassifier(unordered, before)
 		parked := 0
 		for range 100 {
 			parked += r.fail().Parked
@@ -98,7 +98,7 @@ func TestAsManyFailuresAsUsualAreChance(t *testing.T) {
 	r := newRequest(unordered, Failed, 8)
 	r.fail()
 	r.fail()
-	r.judge.Accepted(r.Number, r.History, false)
+	r.classifier.Accepted(r.Number, r.History, false)
 	r.History = History{}
 	if got := []Cause{r.fail().Cause, r.fail().Cause, r.fail().Cause}; !slices.Equal(got, []Cause{Chance, Chance, Endpoint}) {
 		t.Errorf("the causes are %v", got)
@@ -183,12 +183,12 @@ func TestAPartOfARequestGetsItsOwnTries(t *testing.T) {
 func TestAnAcceptedParkedRecordEndsTheTrustInItsAnswer(t *testing.T) {
 	r := newRequest(unordered, Rejected, 1)
 	r.fail()
-	if v := r.fail(); v.Fate != Park || !r.judge.known(r.Failure) {
+	if v := r.fail(); v.Fate != Park || !r.classifier.known(r.Failure) {
 		t.Fatalf("got %+v", v)
 	}
-	r.judge.Mistaken(r.End)
-	if r.judge.known(r.Failure) || r.judge.byChance(Rejected) == 0 {
-		t.Errorf("the judge still trusts the answer: %+v", r.judge)
+	r.classifier.Mistaken(r.End)
+	if r.classifier.known(r.Failure) || r.classifier.byChance(Rejected) == 0 {
+		t.Errorf("the classifier still trusts the answer: %+v", r.classifier)
 	}
 }
 
@@ -196,9 +196,9 @@ func TestPassingRejectedRecordsEarnsTheCreditForARun(t *testing.T) {
 	for passing, want := range map[bool]int{false: Credit, true: RunCredit} {
 		r := newRequest(unordered, Rejected, 1)
 		r.fail()
-		r.judge.Accepted(r.Number+1, History{}, passing)
+		r.classifier.Accepted(r.Number+1, History{}, passing)
 		r.Passed = true
-		if got := r.judge.credit(r.Failure); got != want {
+		if got := r.classifier.credit(r.Failure); got != want {
 			t.Errorf("passing %t: the credit is %d, want %d", passing, got, want)
 		}
 	}

@@ -50,8 +50,8 @@ const probeTurns = 8
 // Due reports whether a probe should be sent before anything else.
 func (p *Prober) Due() bool { return p.reach != noProbe }
 
-// Consider decides whether a probe follows a failure on which j has given the verdict v.
-func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
+// Consider decides whether a probe follows a failure on which c has given the verdict v.
+func (p *Prober) Consider(c *Classifier, f Failure, v Verdict) {
 	if v.Fate != Retry {
 		p.StartNearest()
 	}
@@ -60,32 +60,32 @@ func (p *Prober) Consider(j *Judge, f Failure, v Verdict) {
 	}
 	// After a Retry-After, a probe takes the turn of the oldest records. Most turns are theirs.
 	// And a rate limiter may count each probe against its quota.
-	probedQuota := f.Class == Throttled && p.near > 0 && !j.known(f)
-	if (f.Waits || probedQuota) && j.streak%4 != 0 {
+	probedQuota := f.Class == Throttled && p.near > 0 && !c.known(f)
+	if (f.Waits || probedQuota) && c.streak%4 != 0 {
 		return
 	}
 	// With a probe after each retry, a balancer that takes turns could give all probes to its sick server.
-	if j.streak%8 == 7 {
+	if c.streak%8 == 7 {
 		return
 	}
 	failing := f.End.Sub(v.History.Since)
-	definite := f.Class.Objects() || f.Class == Denied || j.known(f)
-	repeated := !j.rule.Sequential() && j.streak > plainRetries+j.byChance(f.Class)
+	definite := f.Class.Objects() || f.Class == Denied || c.known(f)
+	repeated := !c.rule.Sequential() && c.streak > plainRetries+c.byChance(f.Class)
 	if !definite && !repeated && failing < order.Transient {
 		return
 	}
 	p.turns = 0
-	if f.Class != Throttled && j.rule.Patience != order.Long {
+	if f.Class != Throttled && c.rule.Patience != order.Long {
 		p.turns = probeTurns
 	}
-	patience := f.Class.Patience(j.rule)
-	longEnough := v.History.unexcused(f.End) >= patience || j.known(f) && patience != order.Forever
+	patience := f.Class.Patience(c.rule)
+	longEnough := v.History.unexcused(f.End) >= patience || c.known(f) && patience != order.Forever
 	mayOvertake := longEnough && !f.End.Before(p.notBefore)
 	switch {
-	case !mayOvertake && (f.Alone || !j.rule.Sequential()):
+	case !mayOvertake && (f.Alone || !c.rule.Sequential()):
 	case !mayOvertake:
 		p.reach = firstOnly
-	case j.rule.Patience == order.Long && patience > 0:
+	case c.rule.Patience == order.Long && patience > 0:
 		// If an outage ends just before a probe, the records before it are too late. So probes are rare.
 		p.reach = oneProbe
 		p.notBefore = f.End.Add(patience)

@@ -53,21 +53,21 @@ func (b *Backoff) Ask(now time.Time) (again time.Time, ok bool) {
 }
 
 // Start notes a call of the lane.
-func (b *Backoff) Start(t *Ticket) {
+func (b *Backoff) Start(t *Permit) {
 	if b.Active() {
 		b.trial = t.Number
 	}
 }
 
 // End notes the end of a call, whatever its answer.
-func (b *Backoff) End(t *Ticket) {
+func (b *Backoff) End(t *Permit) {
 	if b.trial == t.Number {
 		b.trial = 0
 	}
 }
 
 // Fail begins a pause. started is Pace.Started.
-func (b *Backoff) Fail(t *Ticket, started uint64, w Waits, now time.Time) {
+func (b *Backoff) Fail(t *Permit, started uint64, w Waits, now time.Time) {
 	if t.Number <= b.after {
 		return
 	}

@@ -52,7 +52,7 @@ func (p *Pace) AllowProbe(stream int) bool {
 
 // AllowRetryWithin is like AllowRetry for a request that the sink would repeat within the call t. Such a
 // request waits for no limit.
-func (p *Pace) AllowRetryWithin(t *Ticket) bool {
+func (p *Pace) AllowRetryWithin(t *Permit) bool {
 	rates := p.limits.Rates
 	limited := rates.Requests > 0 || rates.Bytes > 0 || p.HasLowQuota(t.lane.Stream)
 	return !limited && p.AllowRetry(t.lane.Stream, Error)

@@ -4,7 +4,7 @@
 // Each kind of limit that an endpoint can have shows in its own way, and has its own file:
 //
 //	the endpoint                         shows it by                        file
-//	works on only so many at once        slower answers, errors, timeouts   load.go
+//	works on only so many at once        slower answers, errors, timeouts   concurrency.go
 //	takes only so many in a second       throttling                         quota.go
 //	takes only so many in a minute       throttling for seconds at a time   throttle.go
 //	takes requests only up to a size     timeouts, or accepting the halves  size.go
@@ -13,9 +13,19 @@
 // The retry budget (budget.go) limits the retries and probes that skip the backoff. rate.go has the
 // configured rate limits.
 //
-// The load starts at four calls, at most as many after an outage, and doubles while answers stay fast. A
-// timeout halves it. From the second timeout on, the size of a request is halved too. A limit on the size is
-// tried at twice its value, at intervals that grow from a second to a minute.
+// # Models
+//
+//	controller    follows
+//	concurrency   delay-based congestion control, like TCP Vegas: slow start from four calls, then a gradient of
+//	              unloaded to present latency, and multiplicative decrease after a timeout
+//	quota         client-side adaptive throttling: the rate is a multiple of the rate that was accepted
+//	throttle      an integral controller that holds the ratio of refused to accepted requests, by multiplying the
+//	              interval between them
+//	sizing        path MTU discovery by probing: halve on failure, and try twice the size at intervals that grow
+//	              from a second to a minute
+//	Backoff       exponential backoff with full jitter, and one trial call, like a half-open circuit breaker
+//	budget        a retry budget: a token bucket that successes fill and retries drain
+//	Rates         a leaky bucket without a burst, which charges a request after it has started
 //
 // Answers can also be slow, or requests fail, for reasons that have nothing to do with the pace. So
 // whatever slows down checks that this has helped, and speeds up again if it has not.
@@ -89,8 +99,8 @@ type Answer struct {
 // overQuota reports whether a request was refused, and its records do not explain that.
 func (a Answer) overQuota() bool { return a.Refusal != None && a.Failure > BadRecord }
 
-// Ticket is a call in flight.
-type Ticket struct {
+// Permit is a call in flight.
+type Permit struct {
 	// Number counts the calls from 1, as they start.
 	Number  uint64
 	Started time.Time
@@ -99,15 +109,15 @@ type Ticket struct {
 	kind     Kind
 	size     Size
 	requests int
-	counted  bool      // it counts toward the load
+	counted  bool      // it counts toward the concurrency
 	busyTill time.Time // after a timeout, until when the endpoint may still work on it
 }
 
 const (
-	// A call is a stray if a later one was accepted, and it has taken strayFactor times as long as usual
-	// and at least strayAge.
-	strayFactor = 8
-	strayAge    = 250 * time.Millisecond
+	// A call is a straggler if a later one was accepted, and it has taken stragglerFactor times as long as usual
+	// and at least stragglerAge.
+	stragglerFactor = 8
+	stragglerAge    = 250 * time.Millisecond
 	// A call makes as many requests as take callTime, and at most mostPerCall. That spreads the cost of
 	// a call over the requests to a fast endpoint.
 	callTime    = 100 * time.Millisecond
@@ -118,18 +128,18 @@ const (
 
 // Pace is the state of one sink. It is not safe for concurrent use.
 type Pace struct {
-	limits  Limits
-	load    load
-	size    sizing
-	streams map[int]*stream
+	limits      Limits
+	concurrency concurrency
+	size        sizing
+	streams     map[int]*stream
 
 	started  uint64 // the number of the last call
 	accepted uint64 // the highest number of an accepted call
 	inFlight int
 	perShard map[int]int
-	counted  int       // calls that count toward the load
-	byAge    []*Ticket // those calls, oldest first, with some that no longer count between them
-	timedOut []*Ticket // calls that count as in flight until their busyTill
+	counted  int       // calls that count toward the concurrency
+	byAge    []*Permit // those calls, oldest first, with some that no longer count between them
+	timedOut []*Permit // calls that count as in flight until their busyTill
 
 	usual       time.Duration // the moving average of an answer's time
 	timeout     time.Duration // after which a request last timed out
@@ -139,7 +149,7 @@ type Pace struct {
 
 // New returns the pace for an endpoint of which nothing is known.
 func New(limits Limits) *Pace {
-	return &Pace{limits: limits, load: newLoad(), streams: map[int]*stream{}, perShard: map[int]int{}}
+	return &Pace{limits: limits, concurrency: newConcurrency(), streams: map[int]*stream{}, perShard: map[int]int{}}
 }
 
 // Ask reports whether a call may start now. If not, it returns when to ask again, which is the zero time
@@ -153,23 +163,23 @@ func (p *Pace) Ask(lane Lane, kind Kind, now time.Time) (again time.Time, ok boo
 	if p.rateOpensAt.After(now) {
 		return p.rateOpensAt, false
 	}
-	again = earliest(p.releaseTimedOut(now), p.discountStrays(now))
+	again = earliest(p.releaseTimedOut(now), p.discountStragglers(now))
 	sinkIsFull := p.limits.Requests > 0 && p.inFlight >= p.limits.Requests
 	shardIsFull := p.perShard[lane.Shard] >= p.limits.RequestsPerShard
 	if sinkIsFull || shardIsFull {
 		return again, false
 	}
-	if p.counted >= p.load.limit() {
-		p.load.round.wanted = true
+	if p.counted >= p.concurrency.limit() {
+		p.concurrency.round.wanted = true
 		return again, false
 	}
 	return time.Time{}, true
 }
 
 // Start notes a call that will make up to that many requests.
-func (p *Pace) Start(lane Lane, kind Kind, size Size, requests int, now time.Time) *Ticket {
+func (p *Pace) Start(lane Lane, kind Kind, size Size, requests int, now time.Time) *Permit {
 	p.started++
-	t := &Ticket{Number: p.started, Started: now, lane: lane, kind: kind, size: size, requests: requests, counted: true}
+	t := &Permit{Number: p.started, Started: now, lane: lane, kind: kind, size: size, requests: requests, counted: true}
 	p.inFlight++
 	p.perShard[lane.Shard]++
 	p.counted++
@@ -185,29 +195,29 @@ func (p *Pace) Start(lane Lane, kind Kind, size Size, requests int, now time.Tim
 	return t
 }
 
-// End notes the answer to a call. Each ticket ends once.
-func (p *Pace) End(t *Ticket, a Answer, now time.Time) {
+// End notes the answer to a call. Each permit ends once.
+func (p *Pace) End(t *Permit, a Answer, now time.Time) {
 	took := now.Sub(t.Started)
-	p.discountStrays(now)
+	p.discountStragglers(now)
 	p.noteTime(t, a, now)
 	p.noteStream(t, a, now)
 	switch a.Failure {
 	case Error, Unavailable:
-		p.load.failed(t.Number)
+		p.concurrency.failed(t.Number)
 	case Down:
-		p.load.down(p.started, now)
+		p.concurrency.down(p.started, now)
 	case TimedOut:
 		if t.requests == 1 {
 			p.size.timedOut(t.size)
 		}
 		if !p.waitedLong(took) {
-			p.load.failed(t.Number)
+			p.concurrency.failed(t.Number)
 			break
 		}
 		p.timeout = took
 		p.timeoutTill = now.Add(timeoutMemory)
-		if t.counted { // a stray did not wait in a queue, or it would not have been overtaken
-			p.load.timedOut(t.Number, p.started)
+		if t.counted { // a straggler did not wait in a queue, or it would not have been overtaken
+			p.concurrency.timedOut(t.Number, p.started)
 			t.busyTill = now.Add(min(took, p.limits.Timeout))
 			p.timedOut = append(p.timedOut, t)
 			return
@@ -217,7 +227,7 @@ func (p *Pace) End(t *Ticket, a Answer, now time.Time) {
 }
 
 // noteTime learns from the time of the requests that the endpoint has worked on.
-func (p *Pace) noteTime(t *Ticket, a Answer, now time.Time) {
+func (p *Pace) noteTime(t *Permit, a Answer, now time.Time) {
 	worked := a.Accepted
 	if a.Failure == BadRecord {
 		worked++
@@ -243,8 +253,8 @@ func (p *Pace) noteTime(t *Ticket, a Answer, now time.Time) {
 		timeToSpare := !timeoutIsKnown || each < timeout/3
 		p.size.accepted(t.size, timeToSpare, now)
 	}
-	if p.load.answered(t.Number, worked, each) {
-		p.load.endRound(p.started, timeout, now)
+	if p.concurrency.answered(t.Number, worked, each) {
+		p.concurrency.endRound(p.started, timeout, now)
 	}
 }
 
@@ -254,13 +264,13 @@ func (p *Pace) waitedLong(took time.Duration) bool {
 	return took >= min(max(2*p.usual, 100*time.Millisecond), time.Second)
 }
 
-func (p *Pace) release(t *Ticket) {
+func (p *Pace) release(t *Permit) {
 	p.inFlight--
 	p.perShard[t.lane.Shard]--
 	p.discount(t)
 }
 
-func (p *Pace) discount(t *Ticket) {
+func (p *Pace) discount(t *Permit) {
 	if t.counted {
 		t.counted = false
 		p.counted--
@@ -269,7 +279,7 @@ func (p *Pace) discount(t *Ticket) {
 
 // releaseTimedOut ends the calls that timed out long enough ago. It returns when the next one ends.
 func (p *Pace) releaseTimedOut(now time.Time) (next time.Time) {
-	p.timedOut = slices.DeleteFunc(p.timedOut, func(t *Ticket) bool {
+	p.timedOut = slices.DeleteFunc(p.timedOut, func(t *Permit) bool {
 		if t.busyTill.After(now) {
 			next = earliest(next, t.busyTill)
 			return false
@@ -280,17 +290,17 @@ func (p *Pace) releaseTimedOut(now time.Time) (next time.Time) {
 	return next
 }
 
-// discountStrays stops counting the calls that hang while later ones are accepted. One dead server
-// behind a balancer would otherwise soon hold the whole load. It returns when the next call is a stray.
-func (p *Pace) discountStrays(now time.Time) time.Time {
+// discountStragglers stops counting the calls that hang while later ones are accepted. One dead server
+// behind a balancer would otherwise soon hold the whole concurrency. It returns when the next call is a straggler.
+func (p *Pace) discountStragglers(now time.Time) time.Time {
 	for len(p.byAge) > 0 {
 		t := p.byAge[0]
 		if t.counted && t.Number >= p.accepted {
 			break
 		}
-		strayAt := t.Started.Add(max(strayFactor*p.usual*time.Duration(t.requests), strayAge))
-		if t.counted && strayAt.After(now) {
-			return strayAt
+		stragglerAt := t.Started.Add(max(stragglerFactor*p.usual*time.Duration(t.requests), stragglerAge))
+		if t.counted && stragglerAt.After(now) {
+			return stragglerAt
 		}
 		p.discount(t)
 		p.byAge = p.byAge[1:]
@@ -301,8 +311,8 @@ func (p *Pace) discountStrays(now time.Time) time.Time {
 // Started returns the number of the last call that has started.
 func (p *Pace) Started() uint64 { return p.started }
 
-// Load returns how many calls may be in flight, as far as the endpoint is concerned.
-func (p *Pace) Load() int { return p.load.limit() }
+// Concurrency returns how many calls may be in flight, as far as the endpoint is concerned.
+func (p *Pace) Concurrency() int { return p.concurrency.limit() }
 
 // RequestsPerCall returns how many requests a call may make in a row.
 func (p *Pace) RequestsPerCall(stream int) int {

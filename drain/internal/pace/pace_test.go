@@ -40,7 +40,7 @@ func (d *driver) wait() time.Duration {
 	return max(at.Sub(d.now), 0)
 }
 
-func (d *driver) start(kind Kind) *Ticket {
+func (d *driver) start(kind Kind) *Permit {
 	return d.Start(Lane{}, kind, Size{d.records, d.records}, 1, d.now)
 }
 
@@ -62,7 +62,7 @@ func (d *driver) repeat(n int, answers ...Answer) {
 }
 
 // fill starts as many calls as it may.
-func (d *driver) fill() (calls []*Ticket) {
+func (d *driver) fill() (calls []*Permit) {
 	for {
 		if _, ok := d.Ask(Lane{}, Delivery, d.now); !ok {
 			return calls
@@ -104,10 +104,10 @@ func TestCallsThatHangBesideAcceptedOnesFreeTheirPlaces(t *testing.T) {
 	equal(t, "free places a second later", len(d.fill()), 3)
 }
 
-func TestTimeoutsHalveTheLoadOnceAndLeaveTimeToFinish(t *testing.T) {
+func TestTimeoutsHalveTheConcurrencyOnceAndLeaveTimeToFinish(t *testing.T) {
 	d := newDriver()
 	d.wave(2*time.Second, timedOut)
-	equal(t, "load", d.Load(), 2)
+	equal(t, "concurrency", d.Concurrency(), 2)
 	equal(t, "wait", d.wait(), 2*time.Second)
 }
 
@@ -117,12 +117,12 @@ func TestAnImmediateTimeoutIsAnError(t *testing.T) {
 	equal(t, "free places", len(d.fill()), 4)
 }
 
-func TestTheLoadDoesNotRiseIntoAKnownTimeout(t *testing.T) {
+func TestTheConcurrencyDoesNotRiseIntoAKnownTimeout(t *testing.T) {
 	d := newDriver()
 	d.wave(2*time.Second, timedOut)
 	d.pass(d.wait())
 	d.wave(1500*ms, accepted)
-	equal(t, "load", d.Load(), 2)
+	equal(t, "concurrency", d.Concurrency(), 2)
 }
 
 func TestTheStrictestRateLimitApplies(t *testing.T) {
@@ -144,7 +144,7 @@ func TestACallFromBeforeAHoldDoesNotEndIt(t *testing.T) {
 	var b Backoff
 	now, waits := time.Unix(1e9, 0), Waits{Hold: time.Minute, Jitter: func() float64 { return 0.5 }}
 	b.Hold(2, waits, now)
-	b.Fail(&Ticket{Number: 2}, 2, waits, now)
+	b.Fail(&Permit{Number: 2}, 2, waits, now)
 	again, _ := b.Ask(now)
 	equal(t, "held", b.Held(), true)
 	equal(t, "pause", again.Sub(now), time.Minute)

@@ -166,7 +166,7 @@ func (r *quotaRound) count(n int) {
 
 // toldToWait obeys a Retry-After. Such a refusal is not cheap: an endpoint with a small burst stays idle for
 // most of the wait. So the rate goes halfway to the average that it had with the wait included, and then
-// rises only slowly. unpaced is the gap that the load alone would give.
+// rises only slowly. unpaced is the gap that the concurrency alone would give.
 func (q *quota) toldToWait(a Answer, unpaced time.Duration, now time.Time) {
 	sending := now.Sub(q.notBefore)
 	if a.overQuota() && sending > 0 && q.sinceWait > 0 {

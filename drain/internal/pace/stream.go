@@ -31,7 +31,7 @@ func (s *stream) opensAt(kind Kind) (at time.Time) {
 }
 
 // noteStream counts an answer toward the limits of its stream.
-func (p *Pace) noteStream(t *Ticket, a Answer, now time.Time) {
+func (p *Pace) noteStream(t *Permit, a Answer, now time.Time) {
 	s := p.stream(t.lane.Stream)
 	s.budget.earn(a.Accepted)
 	p.noteQuota(s, t, a, now)
@@ -44,7 +44,7 @@ func (p *Pace) noteStream(t *Ticket, a Answer, now time.Time) {
 	}
 }
 
-func (p *Pace) noteQuota(s *stream, t *Ticket, a Answer, now time.Time) {
+func (p *Pace) noteQuota(s *stream, t *Permit, a Answer, now time.Time) {
 	refused := a.Failure == Throttled || a.Failure == Unavailable
 	if s.quota == nil && !refused && a.RetryAfter == 0 {
 		return
@@ -54,7 +54,7 @@ func (p *Pace) noteQuota(s *stream, t *Ticket, a Answer, now time.Time) {
 	}
 	q := s.quota
 	if a.RetryAfter > 0 {
-		unpaced := max(p.usual/time.Duration(p.load.limit()), leastGap)
+		unpaced := max(p.usual/time.Duration(p.concurrency.limit()), leastGap)
 		q.toldToWait(a, unpaced, now)
 	}
 	if !q.answered(t.Number, a, now) {

@@ -117,7 +117,7 @@ func (h *throttle) gap(now time.Time) time.Duration {
 }
 
 // end notes an answer. started is the number of the last call that has started.
-func (h *throttle) end(t *Ticket, a Answer, started uint64, w Waits, now time.Time) {
+func (h *throttle) end(t *Permit, a Answer, started uint64, w Waits, now time.Time) {
 	h.inFlight--
 	admitted := a.Accepted
 	if h.admitsFailure(a) {
@@ -143,7 +143,7 @@ func (h *throttle) admitsFailure(a Answer) bool {
 	return hasQuota || a.Failure <= BadRecord
 }
 
-func (h *throttle) refused(t *Ticket, a Answer, started uint64, w Waits, now time.Time) {
+func (h *throttle) refused(t *Permit, a Answer, started uint64, w Waits, now time.Time) {
 	s := &h.streak
 	// Refusals come back sooner than acceptances. While other calls are in flight, this one may be chance.
 	maybeChance := h.inFlight > 0 && h.interval == 0 && !s.long()
@@ -212,7 +212,7 @@ func (h *throttle) pause(a Answer, now time.Time) time.Duration {
 func (h *throttle) forget() { *h = throttle{inFlight: h.inFlight, hadShortStreak: h.hadShortStreak} }
 
 // accepted notes the accepted requests of a call.
-func (h *throttle) accepted(t *Ticket, requests int, w Waits, now time.Time) {
+func (h *throttle) accepted(t *Permit, requests int, w Waits, now time.Time) {
 	// A call that started before the streak does not show that it is over.
 	if h.streak.active() && t.Number > h.streak.first {
 		h.endCycle(t, w)
@@ -227,7 +227,7 @@ func (h *throttle) accepted(t *Ticket, requests int, w Waits, now time.Time) {
 }
 
 // endCycle sets the interval and the spacing. t is the accepted call that has ended the streak.
-func (h *throttle) endCycle(t *Ticket, w Waits) {
+func (h *throttle) endCycle(t *Permit, w Waits) {
 	lasted := t.Started.Sub(h.streak.began)
 	isShort := lasted < leastStreak
 	h.hadShortStreak = h.hadShortStreak || isShort
@@ -246,7 +246,7 @@ func (h *throttle) endCycle(t *Ticket, w Waits) {
 		h.checked = 0
 	}
 	if !h.cycleBegan.IsZero() {
-		// Without any spacing, a window would close on a full load of requests.
+		// Without any spacing, a window would close on a full burst of requests.
 		h.spacing = min(max(h.interval, leastInterval), t.Started.Sub(h.cycleBegan)/accepted)
 	}
 	h.lastStreak = lasted
@@ -256,7 +256,7 @@ func (h *throttle) endCycle(t *Ticket, w Waits) {
 
 // endCheck notes whether the streak, which lasted that long, has ended within a check. A probe is a check too,
 // because it does not wait for the pause.
-func (h *throttle) endCheck(t *Ticket, lasted time.Duration) {
+func (h *throttle) endCheck(t *Permit, lasted time.Duration) {
 	h.unchecked++
 	// To a distant endpoint, the retries alone can take long enough for the quota to refill.
 	tooSlow := h.passed == 0 && lasted > h.interval/4

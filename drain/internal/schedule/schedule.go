@@ -19,8 +19,8 @@ const (
 	Suspect Reason = iota
 	// Requeued means that somebody has asked for another try.
 	Requeued
-	// Deferred means that it was moved out of the way of other streams.
-	Deferred
+	// Spilled means that it was moved out of the way of other streams.
+	Spilled
 )
 
 // Entry is a record in a Queue.
@@ -52,13 +52,13 @@ const (
 // Queue is the records of one lane. An entry that Take returned comes back through Return, Failed, Delivered
 // or Remove. A Queue is not safe for concurrent use.
 type Queue[K any] struct {
-	byDue    dueHeap[K]
-	line     line[K]
-	untested []*Entry[K] // they come forward when a request of the lane is accepted
-	fresh    []*Entry[K] // they come forward once, when any request is accepted
-	witness  Witness     // the last accepted request
-	added    uint64
-	deferred int // entries with that Reason
+	byDue       dueHeap[K]
+	fifo        fifo[K]
+	untested    []*Entry[K] // they come forward when a request of the lane is accepted
+	fresh       []*Entry[K] // they come forward once, when any request is accepted
+	lastSuccess Success     // the last accepted request
+	added       uint64
+	spilled     int // entries with that Reason
 }
 
 // Add adds a record that is due at once.
@@ -80,20 +80,20 @@ func (q *Queue[K]) AddFailed(e *Entry[K], now time.Time) {
 // AddInOrder adds a record that must be delivered after the others that were added in this way.
 func (q *Queue[K]) AddInOrder(e *Entry[K]) {
 	q.number(e)
-	q.line.entries = append(q.line.entries, e)
+	q.fifo.entries = append(q.fifo.entries, e)
 }
 
 func (q *Queue[K]) number(e *Entry[K]) {
 	q.added++
 	e.added = q.added
 	e.index = -1
-	if e.Reason == Deferred {
-		q.deferred++
+	if e.Reason == Spilled {
+		q.spilled++
 	}
 }
 
 // Len returns the number of entries, without those that are taken.
-func (q *Queue[K]) Len() int { return len(q.byDue) + len(q.line.entries) }
+func (q *Queue[K]) Len() int { return len(q.byDue) + len(q.fifo.entries) }
 
 // Evict removes a suspect that waits for its next turn. It reports false for any other entry.
 func (q *Queue[K]) Evict(e *Entry[K]) bool {
@@ -104,19 +104,19 @@ func (q *Queue[K]) Evict(e *Entry[K]) bool {
 	return isPutOff
 }
 
-// Deferred returns the number of entries with that Reason.
-func (q *Queue[K]) Deferred() int { return q.deferred }
+// Spilled returns the number of entries with that Reason.
+func (q *Queue[K]) Spilled() int { return q.spilled }
 
-// changeReason gives e a reason other than Deferred.
+// changeReason gives e a reason other than Spilled.
 func (q *Queue[K]) changeReason(e *Entry[K], to Reason) {
-	if e.Reason == Deferred {
-		q.deferred--
+	if e.Reason == Spilled {
+		q.spilled--
 	}
 	e.Reason = to
 }
 
 // InOrder reports whether records wait that later ones must not overtake.
-func (q *Queue[K]) InOrder() bool { return len(q.line.entries) > 0 }
+func (q *Queue[K]) InOrder() bool { return len(q.fifo.entries) > 0 }
 
 // Requeue makes an entry of q due at once.
 func (q *Queue[K]) Requeue(e *Entry[K]) {
@@ -155,7 +155,7 @@ func (q *Queue[K]) Peek(n int, now time.Time) []*Entry[K] {
 // Take is like Peek, and takes them out. While InOrder is true, they must come back before the next Take.
 func (q *Queue[K]) Take(n int, now time.Time) (entries []*Entry[K]) {
 	if q.InOrder() {
-		return q.line.next(n)
+		return q.fifo.next(n)
 	}
 	for len(entries) < n && len(q.byDue) > 0 && !q.byDue[0].due.After(now) {
 		entries = append(entries, heap.Pop(&q.byDue).(*Entry[K]))
@@ -166,7 +166,7 @@ func (q *Queue[K]) Take(n int, now time.Time) (entries []*Entry[K]) {
 // Return puts records back in their place.
 func (q *Queue[K]) Return(entries []*Entry[K]) {
 	for _, e := range entries {
-		if q.line.find(e) < 0 {
+		if q.fifo.find(e) < 0 {
 			heap.Push(&q.byDue, e)
 		}
 	}
@@ -175,7 +175,7 @@ func (q *Queue[K]) Return(entries []*Entry[K]) {
 // Remove forgets a record, whether it was taken or not.
 func (q *Queue[K]) Remove(e *Entry[K]) {
 	q.changeReason(e, Suspect) // so a second call changes no count
-	q.line.remove(e)
+	q.fifo.remove(e)
 	if e.index >= 0 {
 		heap.Remove(&q.byDue, e.index)
 	}
@@ -183,19 +183,19 @@ func (q *Queue[K]) Remove(e *Entry[K]) {
 
 // Delivered forgets a record that was accepted. Those that it overtook have lost their place in the order.
 func (q *Queue[K]) Delivered(e *Entry[K]) {
-	q.Return(q.line.takeBefore(e))
+	q.Return(q.fifo.takeBefore(e))
 	q.Remove(e)
 }
 
-// Witness returns the last accepted request of the lane.
-func (q *Queue[K]) Witness() Witness { return q.witness }
+// LastSuccess returns the last accepted request of the lane.
+func (q *Queue[K]) LastSuccess() Success { return q.lastSuccess }
 
 // Accepted notes an accepted request of the lane.
-func (q *Queue[K]) Accepted(w Witness) {
-	if w.Start.Before(q.witness.Start) {
+func (q *Queue[K]) Accepted(w Success) {
+	if w.Start.Before(q.lastSuccess.Start) {
 		return
 	}
-	q.witness = w
+	q.lastSuccess = w
 	q.fresh = nil
 	q.untested = slices.DeleteFunc(q.untested, func(e *Entry[K]) bool {
 		if w.Start.Before(e.Failed) {
@@ -209,7 +209,7 @@ func (q *Queue[K]) Accepted(w Witness) {
 
 // AcceptedElsewhere notes an accepted request of another shard. That is no evidence against these
 // records, but may be the end of an outage. It reports whether any are due because of it.
-func (q *Queue[K]) AcceptedElsewhere(w Witness) bool {
+func (q *Queue[K]) AcceptedElsewhere(w Success) bool {
 	for _, e := range q.fresh {
 		q.bringForward(e, w.End)
 	}
@@ -232,7 +232,7 @@ func (q *Queue[K]) putOff(e *Entry[K], now time.Time) {
 	if e.LongestPause > 0 && e.due.Sub(now) > e.LongestPause {
 		e.due = now.Add(e.LongestPause)
 	}
-	if e.testable(q.witness, now) {
+	if e.testable(q.lastSuccess, now) {
 		e.due = now
 	}
 	heap.Push(&q.byDue, e)
@@ -244,13 +244,13 @@ func (q *Queue[K]) putOff(e *Entry[K], now time.Time) {
 
 // Failure is a request for one record that reached the endpoint and failed.
 type Failure struct {
-	Start, End time.Time
-	Witness    Witness // of the lane, at the start
-	Rejected   bool    // the endpoint objects to the record
-	Doubted    bool    // see Doubt.Active
-	Curable    bool    // a change at the endpoint can always cure it, so the record is never given up
-	Throttled  bool
-	Flaky      bool // many requests have lately failed in this way at random
+	Start, End  time.Time
+	LastSuccess Success // of the lane, at the start
+	Rejected    bool    // the endpoint objects to the record
+	Doubted     bool    // see Doubt.Active
+	Curable     bool    // a change at the endpoint can always cure it, so the record is never given up
+	Throttled   bool
+	Flaky       bool // many requests have lately failed in this way at random
 	// Patience is how long a record that keeps its order must fail like this before it is overtaken.
 	Patience time.Duration
 }
@@ -279,11 +279,11 @@ const (
 
 // Failed puts a record back that has failed alone.
 func (q *Queue[K]) Failed(e *Entry[K], f Failure) Change {
-	if q.line.find(e) >= 0 && !f.Rejected {
-		q.Return(q.line.failed(f))
+	if q.fifo.find(e) >= 0 && !f.Rejected {
+		q.Return(q.fifo.failed(f))
 		return Unchanged
 	}
-	q.line.remove(e)
+	q.fifo.remove(e)
 	e.tries++
 	if e.tries < f.tries() {
 		e.due = f.End
@@ -295,7 +295,7 @@ func (q *Queue[K]) Failed(e *Entry[K], f Failure) Change {
 	case e.Reason != Suspect: // it starts afresh, as a record from the log would
 		q.changeReason(e, Suspect)
 		e.Parked = Parked{Failed: f.End}
-	case !e.testable(f.Witness, f.Start):
+	case !e.testable(f.LastSuccess, f.Start):
 		change = Unchanged
 	case e.Strikes == lastStrike && f.Curable:
 		e.Parked.Failed = f.End

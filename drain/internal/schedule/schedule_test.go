@@ -18,7 +18,7 @@ func keys(entries []*Entry[string]) (text string) {
 
 func TestWhatAFailureChanges(t *testing.T) {
 	now := epoch.Add(24 * time.Hour)
-	justAccepted := Witness{Start: now.Add(-time.Second), End: now}
+	justAccepted := Success{Start: now.Add(-time.Second), End: now}
 	for name, c := range map[string]struct {
 		reason  Reason
 		strikes int
@@ -27,14 +27,14 @@ func TestWhatAFailureChanges(t *testing.T) {
 		pause   time.Duration
 	}{
 		"an outage":               {failure: Failure{Rejected: true}, want: Unchanged, pause: time.Hour},
-		"an old success":          {failure: Failure{Rejected: true, Witness: Witness{epoch, epoch}}, pause: time.Hour},
-		"a rejection":             {failure: Failure{Rejected: true, Witness: justAccepted}, want: Final},
-		"a doubted rejection":     {failure: Failure{Rejected: true, Doubted: true, Witness: justAccepted}, want: Updated, pause: time.Second},
-		"a third strike":          {strikes: 2, failure: Failure{Witness: justAccepted}, want: Updated, pause: 16 * time.Second},
-		"the last strike":         {strikes: lastStrike, failure: Failure{Witness: justAccepted}, want: Final},
-		"throttling":              {failure: Failure{Throttled: true, Witness: justAccepted}, want: Unchanged},
-		"a flaky endpoint":        {failure: Failure{Flaky: true, Witness: justAccepted}, want: Unchanged},
-		"the first after requeue": {reason: Requeued, strikes: 9, failure: Failure{Rejected: true, Witness: justAccepted}, want: Updated, pause: time.Second},
+		"an old success":          {failure: Failure{Rejected: true, LastSuccess: Success{epoch, epoch}}, pause: time.Hour},
+		"a rejection":             {failure: Failure{Rejected: true, LastSuccess: justAccepted}, want: Final},
+		"a doubted rejection":     {failure: Failure{Rejected: true, Doubted: true, LastSuccess: justAccepted}, want: Updated, pause: time.Second},
+		"a third strike":          {strikes: 2, failure: Failure{LastSuccess: justAccepted}, want: Updated, pause: 16 * time.Second},
+		"the last strike":         {strikes: lastStrike, failure: Failure{LastSuccess: justAccepted}, want: Final},
+		"throttling":              {failure: Failure{Throttled: true, LastSuccess: justAccepted}, want: Unchanged},
+		"a flaky endpoint":        {failure: Failure{Flaky: true, LastSuccess: justAccepted}, want: Unchanged},
+		"the first after requeue": {reason: Requeued, strikes: 9, failure: Failure{Rejected: true, LastSuccess: justAccepted}, want: Updated, pause: time.Second},
 	} {
 		var q Queue[string]
 		q.Add(&Entry[string]{Reason: c.reason, Parked: Parked{Failed: epoch, Strikes: c.strikes}})
@@ -57,9 +57,9 @@ func TestWhatBringsAParkedRecordForward(t *testing.T) {
 		left  int
 	}{
 		"nothing":             {func(queue, entry) {}, "", 1},
-		"a later success":     {func(q queue, _ entry) { q.Accepted(Witness{now, now}) }, "a", 1},
-		"an earlier success":  {func(q queue, _ entry) { q.Accepted(Witness{epoch.Add(-1), now}) }, "", 1},
-		"a success elsewhere": {func(q queue, _ entry) { q.AcceptedElsewhere(Witness{now, now}) }, "a", 1},
+		"a later success":     {func(q queue, _ entry) { q.Accepted(Success{now, now}) }, "a", 1},
+		"an earlier success":  {func(q queue, _ entry) { q.Accepted(Success{epoch.Add(-1), now}) }, "", 1},
+		"a success elsewhere": {func(q queue, _ entry) { q.AcceptedElsewhere(Success{now, now}) }, "a", 1},
 		"a requeue":           {queue.Requeue, "a", 1},
 		"its removal":         {queue.Remove, "", 0},
 		"its eviction":        {func(q queue, e entry) { q.Evict(e) }, "", 0},
@@ -74,16 +74,16 @@ func TestWhatBringsAParkedRecordForward(t *testing.T) {
 	}
 }
 
-func TestDeferredRecordsKeepTheirOrder(t *testing.T) {
+func TestSpilledRecordsKeepTheirOrder(t *testing.T) {
 	var q Queue[string]
 	for _, key := range []string{"a", "b", "c"} {
-		q.AddInOrder(&Entry[string]{Key: key, Reason: Deferred})
+		q.AddInOrder(&Entry[string]{Key: key, Reason: Spilled})
 	}
 	q.Failed(q.Take(1, epoch)[0], Failure{Start: epoch, End: epoch, Patience: time.Minute})
 	for _, want := range []string{"abc", "bc", "c"} {
 		next := q.Take(1, epoch)
-		if keys(next) != want[:1] || q.Deferred() != len(want) || !q.InOrder() {
-			t.Fatalf("got %q of %d, want the first of %q", keys(next), q.Deferred(), want)
+		if keys(next) != want[:1] || q.Spilled() != len(want) || !q.InOrder() {
+			t.Fatalf("got %q of %d, want the first of %q", keys(next), q.Spilled(), want)
 		}
 		q.Delivered(next[0])
 	}
@@ -92,16 +92,16 @@ func TestDeferredRecordsKeepTheirOrder(t *testing.T) {
 	}
 }
 
-func TestADoubtReprievesOnlyRecentRejections(t *testing.T) {
+func TestADoubtRequeuesOnlyRecentRejections(t *testing.T) {
 	var d Doubt[string]
 	now := epoch.Add(doubtTime)
 	d.Final("old", epoch)
 	d.Final("recent", now)
-	if got := d.Reprieved(now); got != nil || d.Active(now) {
+	if got := d.ToRequeue(now); got != nil || d.Active(now) {
 		t.Errorf("without a doubt: %q", got)
 	}
 	d.Raise(now)
-	if got := d.Reprieved(now); !slices.Equal(got, []string{"recent"}) || !d.Active(now) || d.Active(now.Add(doubtTime)) {
+	if got := d.ToRequeue(now); !slices.Equal(got, []string{"recent"}) || !d.Active(now) || d.Active(now.Add(doubtTime)) {
 		t.Errorf("with a doubt: %q", got)
 	}
 }
@@ -142,12 +142,12 @@ func TestALineProbesPastItsFirstRecord(t *testing.T) {
 	}
 }
 
-func TestTheWitnessIsTheAcceptedRequestThatStartedLast(t *testing.T) {
+func TestTheLastSuccessIsTheAcceptedRequestThatStartedLast(t *testing.T) {
 	var q Queue[string]
-	latest := Witness{Start: epoch.Add(time.Second)}
+	latest := Success{Start: epoch.Add(time.Second)}
 	q.Accepted(latest)
-	q.Accepted(Witness{Start: epoch})
-	if q.Witness() != latest {
-		t.Errorf("got %v", q.Witness())
+	q.Accepted(Success{Start: epoch})
+	if q.LastSuccess() != latest {
+		t.Errorf("got %v", q.LastSuccess())
 	}
 }

@@ -22,8 +22,8 @@ type Parked struct {
 	Strikes int
 }
 
-// Witness is an accepted request.
-type Witness struct {
+// Success is an accepted request.
+type Success struct {
 	Start, End time.Time
 }
 
@@ -43,7 +43,7 @@ func (p Parked) retryAt(now time.Time) time.Time {
 }
 
 // testable reports whether the failure of a request that starts now would be a strike.
-func (p Parked) testable(w Witness, now time.Time) bool {
+func (p Parked) testable(w Success, now time.Time) bool {
 	acceptedSince := !w.Start.Before(p.Failed)
 	recent := now.Sub(w.End) <= rightAfter
 	return acceptedSince && recent && !now.Before(p.strikeAt())
@@ -70,8 +70,8 @@ func (d *Doubt[K]) Active(at time.Time) bool { return at.Before(d.raised.Add(dou
 // Final notes a record that has been stored as final, for a failure at that time.
 func (d *Doubt[K]) Final(key K, at time.Time) { d.final = append(d.final, finalRecord[K]{key, at}) }
 
-// Reprieved returns the records that became final close to a doubt. They need another try.
-func (d *Doubt[K]) Reprieved(now time.Time) (keys []K) {
+// ToRequeue returns the records that became final close to a doubt. They need another try.
+func (d *Doubt[K]) ToRequeue(now time.Time) (keys []K) {
 	for len(d.final) > 0 {
 		oldest := d.final[0]
 		if d.raised.Sub(oldest.at).Abs() < doubtTime {

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// load finds how many calls to keep in flight. It compares the cost of a request with the cost at an
+// concurrency finds how many calls to keep in flight. It compares the cost of a request with the cost at an
 // endpoint that is not busy. The cost is the answer's time, multiplied by the attempts that it took. A
 // queue raises it, and so do errors that come from overload. Distance and random errors are in both
 // costs, and cancel out.
 //
-// The load changes at the end of a round of answers:
+// The concurrency changes at the end of a round of answers:
 //
-//	phase     the cost in this round            the load            next phase
+//	phase     the cost in this round            the concurrency     next phase
 //	rising    is as low as unloaded             doubles             rising
 //	rising    is higher                         halves              falling
 //	steady    is about what is allowed          moves toward that   steady
@@ -23,7 +23,7 @@ import (
 //	falling   has not                           doubles             steady
 //
 // The last round of falling measures the unloaded cost anew.
-type load struct {
+type concurrency struct {
 	calls    float64
 	phase    phase
 	round    round
@@ -31,9 +31,9 @@ type load struct {
 	previous float64 // the cost in the last round
 	low      int     // steady rounds in a row without a queue
 	high     int     // steady rounds with a queue
-	cutAfter uint64  // the last call that started before a timeout halved the load
+	cutAfter uint64  // the last call that started before a timeout halved the concurrency
 
-	// Some servers crash without slowing down first. After an outage that followed a rise, the load
+	// Some servers crash without slowing down first. After an outage that followed a rise, the concurrency
 	// stays for a while at what the server had survived.
 	survived    float64
 	ceiling     float64
@@ -51,13 +51,13 @@ const (
 )
 
 const (
-	firstLoad = 4
-	mostLoad  = 1024
+	firstConcurrency = 4
+	mostConcurrency  = 1024
 	// A request may cost slowdown times the unloaded cost, plus slack. A short queue keeps the endpoint
 	// busy. Times below the slack are decided by the scheduler, not by the endpoint.
 	slowdown = 1.3
 	slack    = 0.002
-	// A round has roundAnswers, or leastAnswers if they agree closely, and never fewer than the load.
+	// A round has roundAnswers, or leastAnswers if they agree closely, and never fewer than the concurrency.
 	roundAnswers = 24
 	leastAnswers = 8
 	// The steady phase ends after lowRounds without a queue, or highRounds with one.
@@ -68,10 +68,10 @@ const (
 	longestCeiling  = 5 * time.Minute
 )
 
-// round is the answers to the calls that started at the present load.
+// round is the answers to the calls that started at the present concurrency.
 type round struct {
 	after        uint64 // the last call of earlier rounds
-	wanted       bool   // the load has held a call back
+	wanted       bool   // the concurrency has held a call back
 	answers      int
 	sum, squares float64  // of the costs
 	failed       []uint64 // the calls whose cost no answer has taken on yet
@@ -86,31 +86,31 @@ func (r *round) cost() (mean, margin float64) {
 	return mean, 2 * math.Sqrt(variance/n)
 }
 
-func newLoad() load {
-	return load{calls: firstLoad, survived: firstLoad, unloaded: math.Inf(1)}
+func newConcurrency() concurrency {
+	return concurrency{calls: firstConcurrency, survived: firstConcurrency, unloaded: math.Inf(1)}
 }
 
-func (l *load) limit() int { return int(l.calls) }
+func (l *concurrency) limit() int { return int(l.calls) }
 
 // begin starts a round after the call with the number started.
-func (l *load) begin(next phase, calls float64, started uint64) {
+func (l *concurrency) begin(next phase, calls float64, started uint64) {
 	if next != steady {
 		l.low = 0
 		l.high = 0
 	}
 	l.phase = next
-	l.calls = min(max(calls, 1), mostLoad)
+	l.calls = min(max(calls, 1), mostConcurrency)
 	l.round = round{after: started}
 }
 
 // answered notes a call whose requests took each, and reports whether the round is complete.
-func (l *load) answered(number uint64, requests int, each time.Duration) bool {
+func (l *concurrency) answered(number uint64, requests int, each time.Duration) bool {
 	l.suspectDown = false
 	r := &l.round
 	if number <= r.after {
 		return false
 	}
-	// Failures come back sooner than answers. Those of later calls would make a higher load look costly.
+	// Failures come back sooner than answers. Those of later calls would make a higher concurrency look costly.
 	failures := len(r.failed)
 	r.failed = slices.DeleteFunc(r.failed, func(n uint64) bool { return n < number })
 	failures -= len(r.failed)
@@ -128,14 +128,14 @@ func (l *load) answered(number uint64, requests int, each time.Duration) bool {
 	return l.phase == rising || precise || r.answers >= roundAnswers
 }
 
-func (l *load) failed(number uint64) {
-	if number > l.round.after && len(l.round.failed) < mostLoad {
+func (l *concurrency) failed(number uint64) {
+	if number > l.round.after && len(l.round.failed) < mostConcurrency {
 		l.round.failed = append(l.round.failed, number)
 	}
 }
 
 // endRound follows the table. timeout is how long an answer may take.
-func (l *load) endRound(started uint64, timeout time.Duration, now time.Time) {
+func (l *concurrency) endRound(started uint64, timeout time.Duration, now time.Time) {
 	next, factor := l.decide()
 	calls := l.calls * factor
 	if factor > 1 {
@@ -146,8 +146,8 @@ func (l *load) endRound(started uint64, timeout time.Duration, now time.Time) {
 	l.begin(next, calls, started)
 }
 
-// decide returns the next phase, and the factor for the load.
-func (l *load) decide() (phase, float64) {
+// decide returns the next phase, and the factor for the concurrency.
+func (l *concurrency) decide() (phase, float64) {
 	mean, margin := l.round.cost()
 	if l.phase == falling {
 		l.unloaded = mean + margin
@@ -166,7 +166,7 @@ func (l *load) decide() (phase, float64) {
 	return rising, 2
 }
 
-func (l *load) decideSteady(mean, allowed float64) (phase, float64) {
+func (l *concurrency) decideSteady(mean, allowed float64) (phase, float64) {
 	if queue := mean > (l.unloaded+allowed)/2; queue {
 		l.high++
 		l.low = 0
@@ -183,7 +183,7 @@ func (l *load) decideSteady(mean, allowed float64) (phase, float64) {
 	return steady, min(max(math.Sqrt(allowed/mean), 0.7), 1.4)
 }
 
-func (l *load) decideFalling(mean, margin float64) (phase, float64) {
+func (l *concurrency) decideFalling(mean, margin float64) (phase, float64) {
 	fellMuch := mean+margin+slack < 0.6*l.previous
 	switch {
 	case fellMuch && l.limit() == 1:
@@ -194,8 +194,8 @@ func (l *load) decideFalling(mean, margin float64) (phase, float64) {
 	return steady, 2
 }
 
-// most returns how far the load may rise after this round.
-func (l *load) most(timeout time.Duration, now time.Time) float64 {
+// most returns how far the concurrency may rise after this round.
+func (l *concurrency) most(timeout time.Duration, now time.Time) float64 {
 	// At worst, the added calls only wait in a queue. They must not wait into their timeout.
 	room := (timeout * 2 / 3).Seconds() / max(l.round.slowest.Seconds(), slack)
 	most := float64(l.limit()) * room
@@ -205,17 +205,17 @@ func (l *load) most(timeout time.Duration, now time.Time) float64 {
 	return most
 }
 
-// timedOut halves the load, once for the calls that were in flight together.
-func (l *load) timedOut(number, started uint64) {
+// timedOut halves the concurrency, once for the calls that were in flight together.
+func (l *concurrency) timedOut(number, started uint64) {
 	if number > l.cutAfter {
 		l.cutAfter = started
 		l.begin(rising, l.calls/2, started)
 	}
 }
 
-// down starts again from the first load, so that an endpoint that returns does not meet the whole
+// down starts again from the first concurrency, so that an endpoint that returns does not meet the whole
 // backlog at once. It takes two calls in a row, since one lane may be down while the others work.
-func (l *load) down(started uint64, now time.Time) {
+func (l *concurrency) down(started uint64, now time.Time) {
 	if !l.suspectDown {
 		l.suspectDown = true
 		return
@@ -224,11 +224,11 @@ func (l *load) down(started uint64, now time.Time) {
 		if now.Sub(l.ceilingTill) > longestCeiling {
 			l.ceilingFor = 0
 		}
-		l.ceiling = max(l.survived, firstLoad)
+		l.ceiling = max(l.survived, firstConcurrency)
 		l.ceilingFor = min(max(4*l.ceilingFor, shortestCeiling), longestCeiling)
 		l.ceilingTill = now.Add(l.ceilingFor)
 	}
 	l.unloaded = math.Inf(1)
-	l.begin(rising, min(l.calls, firstLoad), started)
+	l.begin(rising, min(l.calls, firstConcurrency), started)
 	l.survived = l.calls
 }

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// line is the records that keep their order. They stay in it while they are sent.
+// fifo is the records that keep their order. They stay in it while they are sent.
 //
 // The first may be bad. So each time it has failed for Failure.Patience, one later record is tried, each
 // time the next. If that is accepted, or none is left to try, those before it lose their place.
-type line[K any] struct {
+type fifo[K any] struct {
 	entries []*Entry[K]
 	since   time.Time // from when the patience is counted
 	tried   int       // the index of the last later record that had a turn
@@ -18,7 +18,7 @@ type line[K any] struct {
 }
 
 // next returns up to n records to send.
-func (l *line[K]) next(n int) []*Entry[K] {
+func (l *fifo[K]) next(n int) []*Entry[K] {
 	if l.probing {
 		return []*Entry[K]{l.entries[l.tried]}
 	}
@@ -26,7 +26,7 @@ func (l *line[K]) next(n int) []*Entry[K] {
 }
 
 // find returns the index of e, or -1.
-func (l *line[K]) find(e *Entry[K]) int {
+func (l *fifo[K]) find(e *Entry[K]) int {
 	i, found := slices.BinarySearchFunc(l.entries, e, func(a, b *Entry[K]) int { return cmp.Compare(a.added, b.added) })
 	if !found {
 		return -1
@@ -34,10 +34,10 @@ func (l *line[K]) find(e *Entry[K]) int {
 	return i
 }
 
-func (l *line[K]) remove(e *Entry[K]) {
+func (l *fifo[K]) remove(e *Entry[K]) {
 	switch i := l.find(e); {
 	case i == 0:
-		*l = line[K]{entries: l.entries[1:]}
+		*l = fifo[K]{entries: l.entries[1:]}
 	case i > 0:
 		l.entries = slices.Delete(l.entries, i, i+1)
 		l.tried = min(l.tried, i-1)
@@ -46,17 +46,17 @@ func (l *line[K]) remove(e *Entry[K]) {
 }
 
 // takeBefore removes and returns the records before e, if e was sent ahead of them.
-func (l *line[K]) takeBefore(e *Entry[K]) []*Entry[K] {
+func (l *fifo[K]) takeBefore(e *Entry[K]) []*Entry[K] {
 	if !l.probing || l.entries[l.tried] != e {
 		return nil
 	}
 	before := l.entries[:l.tried]
-	*l = line[K]{entries: l.entries[l.tried:]}
+	*l = fifo[K]{entries: l.entries[l.tried:]}
 	return before
 }
 
 // failed notes the failure of what next returned. It removes and returns the records that lose their place.
-func (l *line[K]) failed(f Failure) []*Entry[K] {
+func (l *fifo[K]) failed(f Failure) []*Entry[K] {
 	if l.probing || l.since.IsZero() {
 		l.probing = false
 		l.since = f.End
@@ -71,6 +71,6 @@ func (l *line[K]) failed(f Failure) []*Entry[K] {
 		return nil
 	}
 	all := l.entries
-	*l = line[K]{}
+	*l = fifo[K]{}
 	return all
 }
