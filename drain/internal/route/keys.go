@@ -1,0 +1,69 @@
+package route
+
+import (
+	"hash/maphash"
+
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Keys reads the ordering keys of records. It is safe for concurrent use.
+type Keys struct {
+	template field.Template
+	fields   *field.Reader
+	open     func(*record.Record) error // may be nil
+	seed     maphash.Seed
+}
+
+func newKeys(checked string, open func(*record.Record) error) *Keys {
+	template, _ := field.Parse(checked)
+	return &Keys{template: template, fields: field.NewReader("", ""), open: open, seed: maphash.MakeSeed()}
+}
+
+// Text returns the key of a record, or "" if it has none.
+func (k *Keys) Text(stored *record.Record, shard int) string {
+	r := *stored
+	if k.open != nil && k.open(&r) != nil {
+		return "" // the sink rejects it
+	}
+	value := k.fields.Open(&r, shard).Value(k.template, false)
+	if value.Value() == nil {
+		return ""
+	}
+	return field.TextOf(value)
+}
+
+// IDOf returns the key of a record of that stream.
+func (k *Keys) IDOf(r *record.Record, shard int, of Stream) order.ID {
+	if !of.Rule.Keyed() {
+		return 0
+	}
+	text := k.Text(r, shard)
+	if text == "" {
+		return 0
+	}
+	type scoped struct {
+		stream int
+		text   string
+	}
+	return max(order.ID(maphash.Comparable(k.seed, scoped{of.Number, text})), 1)
+}
+
+// IDsOf returns the key of each record, or nil if their stream keeps no order by key.
+func (k *Keys) IDsOf(records []record.Record, shard int, of Stream) []order.ID {
+	if !of.Rule.Keyed() {
+		return nil
+	}
+	ids := make([]order.ID, len(records))
+	for i := range records {
+		ids[i] = k.IDOf(&records[i], shard, of)
+	}
+	return ids
+}
+
+// unmatchedAfter is how many records must lack a field of the key before that is reported.
+const unmatchedAfter = 10
+
+// Unmatched names the fields of the key that no record has had, or that records have stopped having.
+func (k *Keys) Unmatched() []string { return k.fields.Unmatched(unmatchedAfter) }

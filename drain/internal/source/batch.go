@@ -1,0 +1,59 @@
+package source
+
+import (
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/wab"
+)
+
+// Batch is a run of records and the position after them. An empty batch only advances the position to End.
+type Batch struct {
+	List
+	End wab.Position
+	// SaveEnd is set if End depends on timing and must be stored before the batch is sent. Otherwise the batch could
+	// get a different end and key after a restart, and the endpoint would not recognize the duplicate.
+	SaveEnd bool
+	// Skipped counts the records before End that Config.Sources filtered out.
+	Skipped uint64
+	// AckedEarlier counts the records before End that an earlier run has acknowledged.
+	AckedEarlier int
+	// Parts has the records of each stream, with their keys, in the order of their first records.
+	Parts []Part
+	// StreamChanges counts the adjacent records whose streams differ.
+	StreamChanges int
+}
+
+// Part is the records of a batch that have the same stream.
+type Part struct {
+	List
+	Stream route.Stream
+}
+
+// sortByStream sets Parts and StreamChanges.
+func (b *Batch) sortByStream(router *route.Router) {
+	add := func(records List, of route.Stream) {
+		records.Keys = router.Keys.IDsOf(records.Records, records.Shard, of)
+		b.Parts = append(b.Parts, Part{records, of})
+	}
+	if !router.HasStreams() {
+		add(b.List, router.OnlyStream())
+		return
+	}
+	var streams []route.Stream
+	indexes := map[route.Stream][]int{}
+	var previous route.Stream
+	for i := range b.Records {
+		of := router.StreamOf(&b.Records[i])
+		if i > 0 && of != previous {
+			b.StreamChanges++
+		}
+		earlier := indexes[of]
+		if earlier == nil {
+			streams = append(streams, of)
+		}
+		indexes[of] = append(earlier, i)
+		previous = of
+	}
+	for _, of := range streams {
+		add(b.Pick(indexes[of]), of)
+	}
+}

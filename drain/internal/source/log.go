@@ -1,0 +1,107 @@
+package source
+
+import (
+	"math"
+
+	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Log is one sink's view of a shard. Open, Confirm and Discard belong to one goroutine. The other methods are safe for
+// concurrent use.
+type Log struct {
+	shard  cursor
+	number int
+	config Config
+	// oldBoundaries are the ends of a previous run's batches. They stay in the cursor until those batches are
+	// admitted again.
+	oldBoundaries []wab.Position
+}
+
+// New does no I/O.
+func New(shard Shard, config Config) *Log {
+	return &Log{shard: cursorOf(shard), number: shard.Stats().Shard, config: config}
+}
+
+// Number returns the number of the shard.
+func (l *Log) Number() int { return l.number }
+
+// Stats returns the statistics of the shard.
+func (l *Log) Stats() wab.Stats { return l.shard.Stats() }
+
+// Checkpoint is a sink's progress in a shard.
+type Checkpoint struct {
+	// Cursor is the position before which every record is acknowledged.
+	Cursor wab.Position
+	// Acked is what is acknowledged after Cursor.
+	Acked tally.Ranges
+	// Boundaries are the ends of the batches after Cursor.
+	Boundaries []wab.Position
+	// Outcomes say what became of the records that were acknowledged since the previous checkpoint.
+	Outcomes []tally.Outcome
+}
+
+// Open returns the last checkpoint, and a Batcher that starts there. The caller must call its Run.
+func (l *Log) Open(t turn.Turn) (*Batcher, Checkpoint) {
+	at, boundaries := l.shard.Cursor()
+	acked := l.shard.Finished()
+	l.oldBoundaries = boundaries
+	batcher := &Batcher{
+		number: l.number, turn: t, config: l.config, limit: l.config.Router.Batch,
+		reader: l.reader(at), boundaries: boundaries, acked: acked, end: at,
+	}
+	return batcher, Checkpoint{Cursor: at, Acked: tally.Union(acked), Boundaries: boundaries}
+}
+
+func (l *Log) reader(from wab.Position) *shardReader {
+	r := &shardReader{Reader: l.shard.NewReader(from)}
+	r.OnlySet(l.config.Sources)
+	if l.shard.Rewound(from) {
+		r.shard = l.shard
+	}
+	return r
+}
+
+// Confirm hands a checkpoint to the shard, which saves it within its cursor interval. It does no I/O.
+func (l *Log) Confirm(c Checkpoint) {
+	newest := c.Cursor
+	if n := len(c.Boundaries); n > 0 {
+		newest = c.Boundaries[n-1]
+	}
+	for len(l.oldBoundaries) > 0 && !newest.Before(l.oldBoundaries[0]) {
+		l.oldBoundaries = l.oldBoundaries[1:]
+	}
+	l.shard.Settle(c.Cursor, append(c.Boundaries, l.oldBoundaries...), c.Acked, c.Outcomes)
+}
+
+// SaveCursor makes the last checkpoint durable.
+func (l *Log) SaveCursor() error { return l.shard.StoreCursor() }
+
+// Unacked returns the committed records that the last checkpoint does not cover. It does no I/O.
+func (l *Log) Unacked() tally.Ranges {
+	acked := tally.Union(l.shard.Finished()) // first, because the cursor may pass these ranges
+	at, _ := l.shard.Cursor()
+	return tally.Ranges{{From: at, To: l.shard.Stats().Committed}}.Without(acked)
+}
+
+// Redelivered counts accepted letters of any shard, and calls remove to take them out of the dead-letter store.
+func (l *Log) Redelivered(letters []record.Record, remove func() error) error {
+	return l.shard.Redelivered(letters, remove)
+}
+
+// Layout returns the committed records. It does no I/O.
+func (l *Log) Layout() (all Layout) {
+	end := l.shard.Stats().Committed
+	for _, seg := range l.shard.SegmentStates(math.MaxInt) {
+		from := wab.Position{Segment: seg.Number, Index: 1}
+		if to := Earlier(wab.Position{Segment: seg.Number, Index: seg.Records + 1}, end); from.Before(to) {
+			all = append(all, wab.Range{From: from, To: to})
+		}
+	}
+	return all
+}
+
+// End returns the position after the newest record. It does no I/O.
+func (l *Log) End() wab.Position { return l.Layout().End() }
