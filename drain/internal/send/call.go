@@ -1,0 +1,84 @@
+package send
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/sinks"
+)
+
+// serialTime is for how long a serial call starts new requests. Its records are confirmed when it returns,
+// so this bounds what a kill repeats if the endpoint suddenly slows down.
+const serialTime = 250 * time.Millisecond
+
+// call is a call to Sink.Deliver. Its exported methods implement sinks.Monitor and httpclient.Gate, and run on the
+// sink's goroutines.
+type call struct {
+	permit    *pace.Permit
+	sender    *Sender
+	stopping  *atomic.Bool
+	records   int
+	rule      order.Rule
+	cancel    context.CancelCauseFunc
+	watchdog  *time.Timer
+	moved     atomic.Int64 // the time from the start to the last progress
+	requested atomic.Bool  // AwaitRequest has been called
+	finish    func(Result) pace.Failure
+}
+
+// Progress puts off the call's deadline.
+func (c *call) Progress() { c.moved.Store(int64(time.Since(c.permit.Started))) }
+
+// Stopping reports whether the call should start no further request.
+func (c *call) Stopping() bool {
+	router := c.sender.Router
+	longEnough := router.Serial() && time.Since(c.permit.Started) >= serialTime
+	// A sink that merges records into requests leaves the rest to a later call, which waits for the rate limit.
+	turnIsOver := router.Serial() && !router.Able.OneByOne && router.Rates.Requests > 0
+	return longEnough || turnIsOver || c.stopping.Load()
+}
+
+// AwaitRequest blocks until the limit on the request rate allows the call's next request, or until ctx is done. A call
+// can need more requests than the drain knows of, as when the sink renews a token or splits a body.
+func (c *call) AwaitRequest(ctx context.Context) error {
+	if c.sender.Router.Rates.Requests == 0 {
+		return nil
+	}
+	if first := !c.requested.Swap(true); first { // the permit has paid for it
+		return nil
+	}
+	at := c.sender.Pacer.reserveRequest(time.Now())
+	if pause := time.Until(at); pause > 0 {
+		c.moved.Store(int64(at.Sub(c.permit.Started))) // the wait does not count toward the timeout
+		wait.Sleep(ctx, pause)
+	}
+	return context.Cause(ctx)
+}
+
+// AllowRetry reports whether the sink may repeat a failed request by itself.
+func (c *call) AllowRetry() bool { return c.sender.Pacer.allowRetryWithin(c.permit) }
+
+// deadline returns when the call times out, unless it makes progress.
+func (c *call) deadline() time.Time {
+	return c.permit.Started.Add(time.Duration(c.moved.Load()) + c.sender.SinkTimeout)
+}
+
+func (c *call) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	b.Monitor = c
+	b.Serial = c.sender.Router.Serial()
+	b.KeepOrder = c.rule.StopsAtFailure()
+	if !c.sender.Router.Able.ReportsProgress {
+		var stop context.CancelFunc
+		ctx, stop = context.WithDeadline(ctx, c.deadline())
+		defer stop()
+	}
+	return c.sender.sink.Deliver(ctx, b)
+}
+
+func (c *call) retryAll(why string) []sinks.Outcome {
+	return sinks.Same(c.records, sinks.Outcome{Verdict: sinks.Retry, Reason: why})
+}

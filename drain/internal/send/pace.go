@@ -1,0 +1,114 @@
+package send
+
+import (
+	"time"
+
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/route"
+)
+
+// These methods are the parts of pace.Pace that the workers may use. Each takes the lock.
+
+// AllowRetry is pace.Pace.AllowRetry.
+func (p *Pacer) AllowRetry(stream int, f pace.Failure) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.AllowRetry(stream, f)
+}
+
+// AllowProbe is pace.Pace.AllowProbe.
+func (p *Pacer) AllowProbe(stream int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.AllowProbe(stream)
+}
+
+// Concurrency is pace.Pace.Concurrency.
+func (p *Pacer) Concurrency() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.Concurrency()
+}
+
+// Started is pace.Pace.Started.
+func (p *Pacer) Started() uint64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.Started()
+}
+
+// Throttled is pace.Pace.Throttled.
+func (p *Pacer) Throttled(stream int, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.Throttled(stream, now)
+}
+
+// HasLowQuota is pace.Pace.HasLowQuota.
+func (p *Pacer) HasLowQuota(stream int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.HasLowQuota(stream)
+}
+
+// RetryNow is pace.Pace.RetryNow.
+func (p *Pacer) RetryNow() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.RetryNow()
+}
+
+// ProvenSize is pace.Pace.ProvenSize.
+func (p *Pacer) ProvenSize() pace.Size {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.ProvenSize()
+}
+
+// Fits is pace.Pace.Fits.
+func (p *Pacer) Fits(size pace.Size, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.Fits(size, now)
+}
+
+// Shrink is pace.Pace.Shrink.
+func (p *Pacer) Shrink(size pace.Size, now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.Shrink(size, now)
+}
+
+// Oversized is pace.Pace.Oversized.
+func (p *Pacer) Oversized(size pace.Size, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.Oversized(size, now)
+}
+
+// DoubtSize is pace.Pace.DoubtSize.
+func (p *Pacer) DoubtSize() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.DoubtSize()
+}
+
+// reserveRequest is pace.Pace.ReserveRequest.
+func (p *Pacer) reserveRequest(now time.Time) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.ReserveRequest(now)
+}
+
+// allowRetryWithin is pace.Pace.AllowRetryWithin.
+func (p *Pacer) allowRetryWithin(t *pace.Permit) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.AllowRetryWithin(t)
+}
+
+func (p *Pacer) callSize(router *route.Router, of route.Stream) pace.Size {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return router.CallSize(p.pace, of)
+}

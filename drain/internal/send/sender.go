@@ -1,0 +1,46 @@
+package send
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/sinks"
+)
+
+// Config has the times of drain.Options with the same names.
+type Config struct {
+	SinkTimeout   time.Duration
+	HangGrace     time.Duration
+	StopTimeout   time.Duration
+	RetryAfterMax time.Duration
+	Waits         pace.Waits
+	Turns         turn.Scheduler
+}
+
+// Sender is what all loops of a sink share. Its exported fields do not change, and it is safe for concurrent use.
+type Sender struct {
+	Config
+	Router *route.Router
+	Pacer  *Pacer
+
+	sink   sinks.Sink
+	paused atomic.Bool
+}
+
+// New returns a Sender that is not paused.
+func New(sink sinks.Sink, router *route.Router, config Config) *Sender {
+	pacer := &Pacer{pace: pace.New(router.Limits(config.Waits, config.SinkTimeout))}
+	return &Sender{Config: config, Router: router, Pacer: pacer, sink: sink}
+}
+
+// SetPaused prevents or allows new calls. The caller then wakes the loops.
+func (s *Sender) SetPaused(paused bool) { s.paused.Store(paused) }
+
+// Paused reports what SetPaused has set.
+func (s *Sender) Paused() bool { return s.paused.Load() }
+
+// CallSize returns the limit for the next call of a stream.
+func (s *Sender) CallSize(of route.Stream) pace.Size { return s.Pacer.callSize(s.Router, of) }
