@@ -1,0 +1,220 @@
+package retry
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/schedule"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/wab"
+)
+
+// keyOrder moves the key queues of an index. A key queue has the letters of one key, in the order of the log. Only the
+// first is in the lane's schedule. A letter leaves its queue once the store has its end, so that a crash never
+// resends it after a later one:
+//
+//	the first letter is    with order.UntilFinal    with order.Unlimited
+//	delivered or dropped   leaves                   leaves
+//	final                  leaves                   stays, until an operator requeues or drops it
+type keyOrder struct {
+	index   *index
+	store   *deadletter.Store
+	shards  Shards
+	sender  *send.Sender
+	checkAt time.Time
+}
+
+// keyCheckInterval is how often the worker looks for letters that were dropped, or are no longer in the log.
+const keyCheckInterval = time.Second
+
+// scannedKeyed is a letter with a key that a scan has found.
+type scannedKeyed struct {
+	keyedLetter
+	at     order.Position
+	key    order.ID
+	shard  int
+	stream route.Stream
+}
+
+// addScanned puts letters from the store into their key queues.
+func (k *keyOrder) addScanned(found []scannedKeyed) {
+	slices.SortFunc(found, func(a, b scannedKeyed) int { return a.at.Compare(b.at) })
+	inLog := k.shards.Unacked()
+	for _, letter := range found {
+		l := k.index.laneOf(letter.stream, letter.shard)
+		known := l.byKey.Find(letter.key, letter.at)
+		// The shard may have added a letter and not yet confirmed it, so only the log's word on others counts.
+		wasReady := known != nil && known.state == ready
+		if letter.state == ready && !wasReady && inLog[letter.shard].Has(wab.Position(letter.at)) {
+			letter.state = alsoInLog
+		}
+		if known == nil {
+			l.byKey.Add(letter.key, letter.at, letter.keyedLetter)
+		} else {
+			*known = letter.keyedLetter
+		}
+		if letter.reason != schedule.Requeued {
+			continue
+		}
+		l.reopenForRequeue()
+		if scheduled, isKnown := k.index.letters[letter.ref]; isKnown {
+			l.queue.Requeue(scheduled.entry)
+		}
+	}
+	k.checkAt = time.Time{}
+}
+
+// check lets the key queues move that wait for something that the worker is not told of. It returns when to call
+// it again, or the zero time.
+func (k *keyOrder) check(now time.Time) time.Time {
+	keys := 0
+	for _, l := range k.index.lanes {
+		keys += l.byKey.Len()
+	}
+	if keys == 0 {
+		return time.Time{}
+	}
+	if k.checkAt.After(now) {
+		return k.checkAt
+	}
+	k.checkAt = now.Add(keyCheckInterval)
+	inLog := k.shards.Unacked()
+	for _, l := range k.index.lanes {
+		for key, queue := range turn.Sorted(k.sender.Turns, l.byKey.All(), l.byKey.Compare) {
+			if head := &queue[0]; head.Value.state == alsoInLog && !inLog[l.Shard].Has(wab.Position(head.At)) {
+				head.Value.state = ready
+			}
+			k.advance(l, key)
+		}
+	}
+	return k.checkAt
+}
+
+// advance removes the dropped letters from the start of a key queue, and schedules its first letter.
+func (k *keyOrder) advance(l *lane, key order.ID) {
+	for queue := l.byKey.Of(key); len(queue) > 0; queue = l.byKey.Of(key) {
+		head := queue[0]
+		scheduled, isScheduled := k.index.letters[head.Value.ref]
+		switch {
+		case isScheduled && !scheduled.Waiting(): // it is in a call, or its end is being written
+			return
+		case !k.store.Has(head.Value.id):
+			k.index.unschedule(head.Value.ref)
+			l.byKey.Remove(key, head.At)
+		case !isScheduled && head.Value.state == ready:
+			l.queue.Add(k.index.newEntry(l, head.Value.waitingLetter, key, head.At))
+			return
+		default:
+			return
+		}
+	}
+	k.shards.Wake()
+}
+
+// leave takes a letter out of the schedule, because it is delivered, final or unreadable. In the last two cases,
+// state says which.
+func (k *keyOrder) leave(ref deadletter.Ref, state keyedState) {
+	was := k.index.letters[ref]
+	k.index.unschedule(ref)
+	if was.key == 0 {
+		return
+	}
+	l := was.lane
+	stays := state == unreadable || state == final && l.stream.Rule.Patience == order.Unlimited
+	if letter := l.byKey.Find(was.key, was.at); stays && letter != nil {
+		letter.state = state
+	} else {
+		l.byKey.Remove(was.key, was.at)
+	}
+	k.advance(l, was.key)
+}
+
+// noteFailure remembers why a letter blocks its key.
+func (k *keyOrder) noteFailure(letter *deadletter.Letter) {
+	scheduled := k.index.letters[deadletter.RefOf(letter.ID)]
+	if scheduled.key == 0 {
+		return
+	}
+	if keyed := scheduled.lane.byKey.Find(scheduled.key, scheduled.at); keyed != nil {
+		keyed.failure = failureOf(k.index.keys, letter)
+	}
+}
+
+// longestPause returns how long a letter that blocks its key may wait for its next attempt, or 0 for other
+// letters. With many such letters it grows, so that together they are retried once in each BackoffMin.
+func (k *keyOrder) longestPause(l *lane, e *entry) time.Duration {
+	if k.index.letters[e.Key].key == 0 {
+		return 0
+	}
+	return max(k.sender.Waits.Hold, time.Duration(l.byKey.Len())*k.sender.Waits.Least)
+}
+
+// dueInTurn returns up to n entries that are due. It takes those out of the schedule that are not the first of their
+// key queue, as after a requeue of an earlier letter.
+func (k *keyOrder) dueInTurn(l *lane, n int, now time.Time) []*entry {
+	for {
+		due := l.queue.Peek(n, now)
+		inTurn := true
+		for _, e := range due {
+			scheduled := k.index.letters[e.Key]
+			if scheduled.key != 0 && l.byKey.Of(scheduled.key)[0].At != scheduled.at {
+				k.index.unschedule(e.Key)
+				inTurn = false
+			}
+		}
+		if inTurn {
+			return due
+		}
+	}
+}
+
+// follower is a letter that could be sent after the first of its key queue.
+type follower struct {
+	order.Entry[keyedLetter]
+	key order.ID
+}
+
+// followers returns up to n letters that directly follow the entries in their key queues.
+// Each key gets an equal share. A letter that has failed is left alone, since it will probably fail again.
+func (k *keyOrder) followers(l *lane, entries []*entry, n int) (all []follower) {
+	for _, e := range entries {
+		key := k.index.letters[e.Key].key
+		if key == 0 || e.Reason == schedule.Suspect {
+			continue
+		}
+		rest := l.byKey.Of(key)[1:]
+		for _, next := range rest[:min(len(rest), n/len(entries))] {
+			_, isScheduled := k.index.letters[next.Value.ref]
+			if isScheduled || next.Value.state != ready {
+				break
+			}
+			all = append(all, follower{next, key})
+		}
+	}
+	return all
+}
+
+// extend adds followers to a call whose sink delivers no record after one that fails.
+func (k *keyOrder) extend(c *attempt, room pace.Size) {
+	if !c.lane.stream.Rule.Keyed() || c.lane.stream.Rule.Call != order.Prefix {
+		return
+	}
+	var cut order.ID // the key whose queue has been cut short
+	for _, next := range k.followers(c.lane, c.entries, room.Records) {
+		letter := c.lane.cache[next.Value.ref]
+		if next.key == cut || letter == nil || len(letter.Payload) > room.Bytes || !k.store.Has(letter.ID) {
+			cut = next.key
+			continue
+		}
+		room.Bytes -= len(letter.Payload)
+		e := k.index.newEntry(c.lane, next.Value.waitingLetter, next.key, next.At)
+		c.lane.queue.AddTaken(e)
+		c.entries = append(c.entries, e)
+		c.letters = append(c.letters, letter)
+	}
+}

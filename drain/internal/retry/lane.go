@@ -1,0 +1,165 @@
+package retry
+
+import (
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/schedule"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/internal/order"
+)
+
+// entry is a letter in a schedule.
+type entry = schedule.Entry[deadletter.Ref]
+
+// lane is the waiting letters of one lane.
+type lane struct {
+	pace.Lane
+	stream   route.Stream
+	queue    schedule.Queue[deadletter.Ref]
+	pagedOut pagedOut
+	byKey    order.Queues[keyedLetter] // see keys.go
+	backoff  pace.Backoff
+	trouble  send.Trouble
+	mistakes int // suspects that were accepted
+
+	// size is the records in a call. It halves with each failure, which finds the bad ones, and doubles
+	// with each success.
+	size      int
+	failures  int // since a record of the lane was accepted
+	calls     int
+	restUntil time.Time
+	// retryAfter is the part of that rest for which the endpoint has asked.
+	retryAfter time.Time
+	flaky      bool // the requests of the shard fail at random
+	// To read one letter costs about as much as to read many, so those that are due are read together.
+	cache map[deadletter.Ref]*deadletter.Letter
+}
+
+// reopen ends the lane's backoff.
+func (l *lane) reopen() {
+	l.failures = 0
+	l.trouble = send.NoTrouble
+	l.backoff.Reset()
+}
+
+// reopenForRequeue takes the cause of the lane's failures to be repaired.
+func (l *lane) reopenForRequeue() {
+	l.reopen()
+	l.size = anySize
+}
+
+// anySize is a call size that no batch exceeds.
+const anySize = 1 << 20
+
+func (l *lane) health() send.Health { return send.HealthOf(&l.backoff, l.trouble) }
+
+// hurry ends every pause for which the endpoint has not asked.
+func (l *lane) hurry(now time.Time) {
+	l.backoff.Hurry(now)
+	l.queue.Hurry(now)
+	l.restUntil = l.retryAfter
+	l.pagedOut.restEnds = now
+}
+
+// readFailed makes the lane wait before it reads the store again.
+func (l *lane) readFailed(now time.Time) { l.restUntil = now.Add(source.RetryDelay) }
+
+// ask reports whether the lane may start a call now. If not, it returns when to ask again, or the zero time.
+func (l *lane) ask(sender *send.Sender, now time.Time) (again time.Time, ok bool) {
+	if due, waiting := l.queue.Due(); !waiting || due.After(now) {
+		return due, false
+	}
+	if l.restUntil.After(now) {
+		return l.restUntil, false
+	}
+	again, ok = l.backoff.Ask(now)
+	return again, ok && l.calls < l.mostCalls(sender)
+}
+
+// mostCalls returns how many calls may be in flight.
+func (l *lane) mostCalls(sender *send.Sender) int {
+	if l.stream.Rule.Sequential() {
+		return 1
+	}
+	calls := sender.Pacer.Concurrency()
+	if l.failures == 0 && l.size > 1 {
+		return calls + 1 // one more asks the pace to rise
+	}
+	// Letters that fail may hang, and must leave room for the records of the log.
+	return max(min(calls, sender.Router.UsualBatches)/2, 1)
+}
+
+// callSize returns the limit for the next call.
+func (l *lane) callSize(sender *send.Sender) pace.Size {
+	limit, batch := sender.CallSize(l.stream), sender.Router.Batch
+	return pace.Size{Records: min(limit.Records, l.size, batch.Records), Bytes: min(limit.Bytes, batch.Bytes)}
+}
+
+// growCalls follows a success. The size ends above batchRecords, so that mostCalls sees it grow even if that is 1.
+func (l *lane) growCalls(batchRecords int) { l.size = min(2*l.size, batchRecords+1) }
+
+// shrinkCalls follows the failure of a call with that many letters.
+func (l *lane) shrinkCalls(letters int) { l.size = max(letters/2, 1) }
+
+func (l *lane) callStarted(permit *pace.Permit) {
+	l.calls++
+	l.backoff.Start(permit)
+}
+
+func (l *lane) callEnded(permit *pace.Permit) {
+	l.calls--
+	l.backoff.End(permit)
+}
+
+// delivered takes an accepted letter out of the schedule, and reports whether it had been suspected.
+func (l *lane) delivered(e *entry) (wasSuspect bool) {
+	wasSuspect = e.Reason == schedule.Suspect
+	if wasSuspect {
+		l.mistakes++
+	}
+	l.queue.Delivered(e)
+	return wasSuspect
+}
+
+// backOff makes the lane wait after a failure.
+func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spilled bool) {
+	l.failures++
+	l.trouble = send.TroubleOf(f, blame.Endpoint)
+	if until := v.Ended.Add(v.RetryAfter); until.After(l.retryAfter) {
+		l.retryAfter = until
+	}
+	rest := v.RetryAfter
+	if f.Class == blame.TimedOut {
+		rest = v.Ended.Sub(v.Permit.Started) // letters that hang get at most half of the time
+	}
+	if until := v.Ended.Add(rest); until.After(l.restUntil) {
+		l.restUntil = until
+	}
+	stillRefused := spilled && !f.Class.Objects()
+	ofEndpoint := f.Unsent || f.Class == blame.Throttled || stillRefused
+	paid := sender.Pacer.AllowRetry(l.Stream, f.ForBudget(true))
+	switch {
+	case paid && !ofEndpoint: // letters are expected to fail
+		l.backoff.Reset()
+		l.trouble = send.BadRecords
+	case f.Class == blame.Denied:
+		l.backoff.Hold(sender.Pacer.Started(), sender.Waits, v.Ended)
+	default:
+		l.backoff.Fail(v.Permit, sender.Pacer.Started(), sender.Waits, v.Ended)
+	}
+}
+
+// join adds a letter that a shard has stored to its key queue. It reports whether the letter may be scheduled.
+func (l *lane) join(key order.ID, at order.Position, letter keyedLetter) bool {
+	l.byKey.Add(key, at, letter)
+	known := l.byKey.Find(key, at)
+	if known.state == alsoInLog {
+		known.state = ready
+	}
+	return known.state == ready && l.byKey.Of(key)[0].At == at
+}

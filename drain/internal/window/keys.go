@@ -1,0 +1,219 @@
+package window
+
+import (
+	"bytes"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Keys keeps the order of each key in a window. It is not safe for concurrent use.
+type Keys struct {
+	shard   int
+	queues  order.Queues[queued]
+	stuck   map[order.ID]route.Stream // see Stuck
+	batch   Batch
+	blocked int // records
+	version uint64
+}
+
+// queued is an unacknowledged record with a key.
+type queued struct {
+	blocked *blockedRecord // nil while a sub-batch has it
+	memory  int            // its share of the memory of Keys.batch
+}
+
+type blockedRecord struct {
+	record record.Record
+	span   wab.Range
+	key    order.ID
+}
+
+func positionOf(span wab.Range) order.Position { return order.Position(span.From) }
+
+// NewKeys returns empty queues for a shard.
+func NewKeys(shard int) *Keys { return &Keys{shard: shard, stuck: map[order.ID]route.Stream{}} }
+
+// Batch returns the batch of the records that are blocked or have been. They count as its memory until Ack.
+func (k *Keys) Batch() *Batch { return &k.batch }
+
+// Full reports whether that batch takes all the memory of the window.
+func (k *Keys) Full() bool { return k.batch.memory >= MaxBytes }
+
+// Blocked returns the number of blocked records.
+func (k *Keys) Blocked() int { return k.blocked }
+
+// Version changes whenever another record may have become the first of its key, also one beyond the window.
+func (k *Keys) Version() uint64 { return k.version }
+
+// Has reports whether the window has a record with that key.
+func (k *Keys) Has(key order.ID) bool { return len(k.queues.Of(key)) > 0 }
+
+// IsFirst reports whether a record in the queue of a key is the first.
+func (k *Keys) IsFirst(key order.ID, span wab.Range) bool {
+	return k.queues.Of(key)[0].At == positionOf(span)
+}
+
+// Stuck iterates over the keys whose first record in the window is blocked, because it follows a letter in the store.
+func (k *Keys) Stuck(turns turn.Scheduler) iter.Seq2[order.ID, route.Stream] {
+	return turn.Sorted(turns, maps.All(k.stuck), k.queues.Compare)
+}
+
+// StuckKeys returns the number of those keys.
+func (k *Keys) StuckKeys() int { return len(k.stuck) }
+
+// Track adds records to the queues of their keys. It returns those that were not there already.
+func (k *Keys) Track(records source.List) source.List {
+	if records.Keys == nil {
+		return records
+	}
+	isNew := make([]bool, records.Len())
+	for i, key := range records.Keys {
+		isNew[i] = key == 0 || k.queues.Add(key, positionOf(records.Spans[i]), queued{})
+	}
+	return records.Filter(func(i int) bool { return isNew[i] })
+}
+
+// MustWait tells, for each record of a call, whether an earlier record with its key keeps it from being sent. inStore
+// has the keys that wait for a letter.
+func (k *Keys) MustWait(records source.List, rule order.Rule, inStore map[order.ID]bool) []bool {
+	waits := make([]bool, records.Len())
+	inCall := map[order.ID]int{}
+	for i, key := range records.Keys {
+		if key == 0 {
+			continue
+		}
+		queue, next := k.queues.Of(key), inCall[key]
+		isNext := next < len(queue) && queue[next].At == positionOf(records.Spans[i])
+		waits[i] = inStore[key] || !isNext
+		if !waits[i] && rule.Call == order.Prefix {
+			inCall[key]++
+		}
+	}
+	return waits
+}
+
+// Block takes over the records that must wait, and returns the others.
+func (k *Keys) Block(records source.List, waits []bool, of route.Stream) source.List {
+	for i, mustWait := range waits {
+		if mustWait {
+			k.block(blockedRecord{record: records.Records[i], span: records.Spans[i], key: records.Keys[i]}, of)
+		}
+	}
+	return records.Filter(func(i int) bool { return !waits[i] })
+}
+
+func (k *Keys) block(r blockedRecord, of route.Stream) {
+	tracked := k.queues.Find(r.key, positionOf(r.span))
+	if tracked == nil { // a probe has delivered it
+		return
+	}
+	if tracked.memory == 0 {
+		r.record.Payload = bytes.Clone(r.record.Payload) // it would otherwise pin the payloads of its batch
+		tracked.memory = len(r.record.Payload) + recordOverhead
+		k.batch.Charge(tracked.memory)
+	}
+	tracked.blocked = &r
+	k.blocked++
+	if k.IsFirst(r.key, r.span) {
+		k.stuck[r.key] = of
+	}
+}
+
+// Ack takes records out of their queues. It returns the keys whose first record is now a blocked one, for Unblock.
+func (k *Keys) Ack(records source.List) (next []order.ID) {
+	if records.Keys == nil {
+		return nil
+	}
+	k.version++
+	for i, key := range records.Keys {
+		was := k.queues.Remove(key, positionOf(records.Spans[i]))
+		k.batch.Charge(-was.memory)
+		if was.blocked != nil { // a probe was a copy of it
+			k.blocked--
+			delete(k.stuck, key)
+		}
+	}
+	for _, key := range records.Keys {
+		if queue := k.queues.Of(key); len(queue) > 0 && queue[0].Value.blocked != nil {
+			next = append(next, key)
+		}
+	}
+	slices.Sort(next)
+	return slices.Compact(next)
+}
+
+// Unblock returns up to each records of every key, whose first record must be blocked. A key that is inStore gives
+// none, and is stuck.
+func (k *Keys) Unblock(keys []order.ID, each int, of route.Stream, inStore map[order.ID]bool) source.List {
+	var taken []*blockedRecord
+	for _, key := range keys {
+		if inStore[key] {
+			k.stuck[key] = of
+		} else {
+			taken = append(taken, k.take(key, each)...)
+		}
+	}
+	return k.listOf(taken)
+}
+
+// Spill returns up to limit blocked records of stuck keys, key by key, for the dead-letter store. It ends with the
+// first record that does not fit.
+func (k *Keys) Spill(keys []order.ID, limit int, fits func(*record.Record) bool) source.List {
+	var taken []*blockedRecord
+	for _, key := range keys {
+		leading := k.leading(key, limit-len(taken))
+		n := 0
+		for n < len(leading) && fits(&leading[n].record) {
+			n++
+		}
+		if n > 0 {
+			taken = append(taken, k.take(key, n)...)
+		}
+		if n == 0 || n < len(leading) {
+			break
+		}
+	}
+	return k.listOf(taken)
+}
+
+// leading returns up to n blocked records from the start of a key's queue.
+func (k *Keys) leading(key order.ID, n int) (records []*blockedRecord) {
+	for _, e := range k.queues.Of(key) {
+		if e.Value.blocked == nil || len(records) == n {
+			break
+		}
+		records = append(records, e.Value.blocked)
+	}
+	return records
+}
+
+// take is like leading, and the records are no longer blocked.
+func (k *Keys) take(key order.ID, n int) []*blockedRecord {
+	records := k.leading(key, n)
+	for i := range records {
+		k.queues.Of(key)[i].Value.blocked = nil
+	}
+	k.blocked -= len(records)
+	delete(k.stuck, key)
+	return records
+}
+
+// listOf puts records in the order of the log.
+func (k *Keys) listOf(records []*blockedRecord) source.List {
+	slices.SortFunc(records, func(a, b *blockedRecord) int { return positionOf(a.span).Compare(positionOf(b.span)) })
+	list := source.List{Shard: k.shard}
+	for _, r := range records {
+		list.Records = append(list.Records, r.record)
+		list.Spans = append(list.Spans, r.span)
+		list.Keys = append(list.Keys, r.key)
+	}
+	return list
+}

@@ -1,0 +1,60 @@
+package window
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+func wantIndexes(t *testing.T, l source.List, want ...uint64) {
+	t.Helper()
+	var got []uint64
+	for _, r := range l.Records {
+		got = append(got, r.Index)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got the records %v, want %v", got, want)
+	}
+}
+
+// firstCall tracks records with those keys, and returns the ones that may be sent.
+func firstCall(call order.Call, inStore map[order.ID]bool, ids ...order.ID) (*Keys, source.List) {
+	k, records := NewKeys(0), run(0, len(ids))
+	records.Keys = ids
+	k.Track(records)
+	return k, k.Block(records, k.MustWait(records, order.Rule{Key: order.Field, Call: call}, inStore), route.Stream{})
+}
+
+func TestEachKeyHasOneRecordInFlight(t *testing.T) {
+	k, call := firstCall(order.Alone, nil, 1, 1, 2, 0, 0, 1, 2)
+	wantIndexes(t, k.Track(call.Slice(0, 2)))
+	for _, want := range [][]uint64{{0, 2, 3, 4}, {1, 6}, {5}} {
+		wantIndexes(t, call, want...)
+		call = k.Unblock(k.Ack(call), 1, route.Stream{}, nil)
+	}
+	if k.Blocked() > 0 || k.Batch().Memory() != 0 || k.Has(1) {
+		t.Errorf("something is left: %+v", k)
+	}
+}
+
+func TestASinkThatStopsAtAFailureGetsRunsOfAKey(t *testing.T) {
+	_, call := firstCall(order.Prefix, map[order.ID]bool{2: true}, 1, 1, 2, 1)
+	wantIndexes(t, call, 0, 1, 3)
+}
+
+func TestAStuckKeySpillsItsOldestRecords(t *testing.T) {
+	k, parked := firstCall(order.Alone, nil, 1, 1, 1, 1, 1)
+	inStore := map[order.ID]bool{1: true}
+	wantIndexes(t, k.Unblock(k.Ack(parked), 1, route.Stream{}, inStore))
+	wantIndexes(t, k.Spill([]order.ID{1}, 10, func(*record.Record) bool { return false }))
+	if k.StuckKeys() != 1 {
+		t.Fatal("the key is not stuck")
+	}
+	spilled := k.Spill([]order.ID{1}, 10, func(r *record.Record) bool { return r.Index != 3 })
+	wantIndexes(t, spilled, 1, 2)
+	wantIndexes(t, k.Unblock(k.Ack(spilled), 1, route.Stream{}, nil), 3)
+}
