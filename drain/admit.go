@@ -2,18 +2,16 @@ package drain
 
 import (
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 )
 
-const (
-	// recordOverhead is about the memory that a record in the window needs beside its payload.
-	recordOverhead = 200
-	// windowChanges limits the changes of stream in the window. Two of them can make a finished range, and
-	// the cursor stores about 1,400 ranges. This leaves room for one more batch.
-	windowChanges = 1600
-)
+// maxStreamChanges limits the changes of stream in the window. Two of them can make an acknowledged range, and the
+// cursor stores about 1,400 ranges. This leaves room for one more batch.
+const maxStreamChanges = 1600
 
 // usage is what the window holds.
 type usage struct {
@@ -27,49 +25,49 @@ type usage struct {
 
 // crowded reports whether the window is as large as it may grow.
 func (u usage) crowded() bool {
-	return u.batches >= wab.MaxMarks || u.memory >= windowBytes || u.changes >= windowChanges
+	return u.batches >= wab.MaxMarks || u.memory >= window.MaxBytes || u.changes >= maxStreamChanges
 }
 
-func (s *session) usage() (u usage) {
-	u.memory = s.keys.slot.memory
-	var counted, countedActive *slot // the pieces of a batch are next to each other
-	for _, p := range s.pieces {
-		if !p.unanswered() && !p.lane.rule.Strict() {
-			u.letters.Records += p.len()
-			u.letters.Bytes += p.size().Bytes
+func (w *pending) usage() (u usage) {
+	u.memory = w.keys.Batch().Memory()
+	var counted, countedActive *window.Batch // the sub-batches of a batch are next to each other
+	for _, p := range w.outbox.all {
+		if !p.unanswered() && !p.lane.Rule().Strict() {
+			u.letters.Records += p.Len()
+			u.letters.Bytes += p.Size().Bytes
 			continue
 		}
-		released := p.slot == &s.keys.slot // it is no batch, and lies among the pieces of others
-		if p.slot != counted && !released {
-			counted = p.slot
+		wasBlocked := p.batch == w.keys.Batch() // it lies among the sub-batches of other batches
+		if p.batch != counted && !wasBlocked {
+			counted = p.batch
 			u.batches++
-			u.memory += p.slot.memory
-			u.changes += p.slot.changes
+			u.memory += p.batch.Memory()
+			u.changes += p.batch.StreamChanges()
 		}
-		if p.lane.stalled {
+		if p.lane.Stall().Active() {
 			continue
 		}
-		if p.slot != countedActive && !released {
-			countedActive = p.slot
+		if p.batch != countedActive && !wasBlocked {
+			countedActive = p.batch
 			u.active++
 		}
 		// While a sender waits for its own answer, later batches may have records of other senders.
-		waitsForOwn := p.lane.rule.Key == order.Sender && p.lane.calls > 0
+		waitsForOwn := p.lane.Rule().Key == order.Sender && p.lane.InFlight()
 		sendable := p.fresh() && !waitsForOwn
-		if sendable || p.lane.backoff.Active() {
+		if sendable || p.lane.BackingOff() {
 			u.spare = true
 		}
 	}
 	return u
 }
 
-// canAdmit reports whether the window has space for another batch. It has space for MaxInFlight of them, and
-// as much again for records on their way to the dead-letter store. It takes more only to have something to send.
-func (s *session) canAdmit() bool {
-	u, usual := s.usage(), s.opts.MaxInFlight
-	storeLags := u.letters.Records >= usual*s.opts.BatchRecords || u.letters.Bytes >= usual*s.opts.BatchBytes
+// canAdmit reports whether the window has space for another batch. It has space for the usual number, and as much
+// again for records on their way to the dead-letter store. It takes more only to have something to send.
+func (w *pending) canAdmit() bool {
+	u, usual, batch := w.usage(), w.router.UsualBatches, w.router.Batch
+	storeLags := u.letters.Records >= usual*batch.Records || u.letters.Bytes >= usual*batch.Bytes
 	switch {
-	case s.stopping.Load() || storeLags || u.changes >= windowChanges || s.keys.full():
+	case storeLags || u.changes >= maxStreamChanges || w.keys.Full():
 		return false
 	case u.batches < usual:
 		return true
@@ -78,53 +76,50 @@ func (s *session) canAdmit() bool {
 	case u.active < usual:
 		return true
 	}
-	return !u.spare && u.active < s.drain.to.mostBatches
+	return !u.spare && u.active < w.router.MostBatches
 }
 
-// admit adds a batch to the window. Its end becomes a cursor mark before it is first sent.
-func (s *session) admit(b batch) {
-	skipped := wab.Range{From: s.read, To: b.end}
-	if b.len() > 0 {
-		skipped.To = b.spans[0].From
+// admit adds the next batch of the log.
+func (w *pending) admit(b source.Batch) {
+	before := wab.Range{From: w.tracker.Read(), To: b.End}
+	if b.Len() > 0 {
+		before.To = b.Start()
 	}
-	s.finishSpans(skipped)
-	s.worker.meter.update(func(st *ShardStats) { st.FinishedEarlier += uint64(b.earlier) })
+	w.tracker.Skip(before)
+	w.meter.update(func(st *ShardStats) { st.FinishedEarlier += uint64(b.AckedEarlier) })
 
-	added := &slot{end: b.end, skipped: b.skipped, changes: b.changes}
-	ahead := s.takenAhead(b)
-	s.read = last(s.read, b.end)
-	for _, part := range b.streams {
-		of, records := part.of, part.items
-		p := &piece{items: s.keys.track(s.unfinished(records).without(ahead)), slot: added, lane: s.laneOf(of)}
-		added.memory += p.size().Bytes + p.len()*recordOverhead
-		s.replace(nil, p)
+	batch := window.NewBatch(b)
+	ahead := w.admittedAhead(b)
+	for _, part := range b.Parts {
+		records := w.keys.Track(w.tracker.DropAcked(part.List).Without(ahead))
+		batch.Charge(window.MemoryOf(records))
+		w.outbox.add(&subBatch{List: records, batch: batch, lane: w.lanes.Of(part.Stream)})
 	}
-	if b.len() > 0 {
-		added.oldest = b.records[0].Appended
-	}
-	if added.pieces > 0 && b.storeEnd && !s.drain.to.IgnoresBatchKey {
-		added.unmarked = true
-		s.jobs.cursorDue = true
-	}
-	if n := len(s.slots); n > 0 && added.pieces == 0 && s.slots[n-1].pieces == 0 {
-		s.slots[n-1].end = b.end // an empty batch does not use up a mark
-		s.slots[n-1].skipped += b.skipped
+	w.tracker.Push(batch, b.SaveEnd && w.router.KeepsBatchKeys())
+}
+
+// admitAhead adds a record that a search has found, unless the batcher was faster.
+func (w *pending) admitAhead(found source.List) {
+	l := w.lanes.Of(w.router.StreamOf(&found.Records[0]))
+	if w.tracker.HasRead(found.Start()) {
 		return
 	}
-	s.slots = append(s.slots, added)
+	batch := new(window.Batch)
+	batch.Charge(found.Size().Bytes)
+	w.outbox.add(&subBatch{List: w.keys.Track(found), batch: batch, lane: l})
 }
 
-// takenAhead returns the records that admitAhead has added. For those of b, it finishes what the feed has
+// admittedAhead returns the records that admitAhead has added. For those of b, it acknowledges what the batcher has
 // skipped after them.
-func (s *session) takenAhead(b batch) (ahead tally.Ranges) {
-	for _, p := range s.pieces {
-		own := p.spans[0]
-		if own.From.Before(s.read) {
+func (w *pending) admittedAhead(b source.Batch) (ahead tally.Ranges) {
+	for _, p := range w.outbox.all {
+		own := p.Spans[0]
+		if w.tracker.HasRead(own.From) {
 			continue
 		}
 		ahead.Add(own)
-		if inBatch := tally.Ranges(b.spans); inBatch.Has(own.From) {
-			s.finishSpans(wab.Range{From: own.To, To: inBatch.Skip(own.From)})
+		if inBatch := tally.Ranges(b.Spans); inBatch.Has(own.From) {
+			w.tracker.Skip(wab.Range{From: own.To, To: inBatch.Skip(own.From)})
 		}
 	}
 	return ahead

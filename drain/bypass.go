@@ -5,193 +5,101 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/record"
 )
 
-// A lane that the endpoint holds or throttles is stalled. Other lanes go past it, but its records would
-// soon fill the window, and keep the cursor from freeing the log. So they are deferred: they move to the
-// dead-letter store as parked records, and are delivered from there.
-//
-// Only records that a working lane has passed are deferred. An outage of the whole endpoint leaves the
-// backlog in the log.
-
 const (
-	// A lane that is passed stays in the window for deferAfter, or for deferCrowdedAfter if the room is needed.
+	// A lane that is passed stays in the window for spillAfter, or for spillCrowdedAfter if the room is needed.
 	// The lanes of one outage do not all recover at the same instant.
-	deferAfter        = 30 * time.Second
-	deferCrowdedAfter = 2 * time.Second
-	// bypassInterval is how often a shard with stalled records looks for something to do about them.
+	spillAfter        = 30 * time.Second
+	spillCrowdedAfter = 2 * time.Second
+	// bypassInterval is how often a shard with records that cannot be sent looks for something to do about them.
 	bypassInterval = time.Second
 )
 
-// lookahead searches the log beyond a crowded window for a stream that has no record in it. It takes that
-// stream's first record into the window, where it can pass the stalled ones.
-type lookahead struct {
-	reading bool
-	at      wab.Position
-	skipped []*lane // the records of only these lanes are between the window and at
-	due     time.Time
+// bypass keeps stalled lanes out of the way of the others. Other lanes go past a stalled one, but its records would
+// soon fill the window, and keep the cursor from freeing the log. So they are spilled: they move to the dead-letter
+// store as parked records, and are delivered from there.
+//
+// Only records that a working lane has passed are spilled. An outage of the whole endpoint leaves the backlog in the
+// log.
+type bypass struct {
+	pending   *pending
+	writer    *letterWriter
+	lookahead *lookahead
+	sender    *send.Sender
+	retries   *retry.Queue
 }
 
-// behindDeferred reports whether a lane that keeps its order may have earlier records in the store.
-func (s *session) behindDeferred(l *lane) bool {
-	if !s.drain.to.hasStreams() || !l.rule.Sequential() {
-		return false
-	}
-	return l.deferring > 0 || s.drain.parking.holdsBack(l.Lane)
-}
-
-// bypassStalled keeps stalled lanes out of the way of the others. It returns when to call it again, or the
-// zero time.
-func (s *session) bypassStalled(now time.Time) time.Time {
-	if !s.drain.to.hasStreams() {
+func (b *bypass) step(now time.Time) time.Time {
+	if !b.sender.Router.HasStreams() {
 		return time.Time{}
 	}
-	horizon, anyStalled := s.markStalled(now)
+	highestAcked, anyStalled := b.markStalled(now)
 	if !anyStalled {
 		return time.Time{}
 	}
-	passed := slices.DeleteFunc(s.inStage(ready), func(p *piece) bool {
-		return !p.lane.stalled || p.excess || horizon.Before(p.extent().To)
+	passed := slices.DeleteFunc(b.pending.outbox.inStage(ready), func(p *subBatch) bool {
+		return !p.lane.Stall().Active() || p.overflowed || highestAcked.Before(p.Extent().To)
 	})
 	switch {
-	case !s.usage().crowded():
-		s.deferAll(passed, deferAfter, now)
+	case !b.pending.usage().crowded():
+		b.spill(passed, spillAfter, now)
 	case len(passed) > 0:
-		s.deferAll(passed, deferCrowdedAfter, now)
+		b.spill(passed, spillCrowdedAfter, now)
 	default:
-		s.lookAhead(now)
+		b.lookahead.search(now)
 	}
 	return now.Add(bypassInterval)
 }
 
-// markStalled sets lane.stalled. It returns how far the other lanes have come, and whether the window has
+// markStalled updates the stall of each lane. It returns how far the other lanes have come, and whether the outbox has
 // stalled records.
-func (s *session) markStalled(now time.Time) (horizon wab.Position, anyStalled bool) {
-	for _, l := range s.lanes {
-		var throttled bool
-		s.drain.pacer.with(func(p *pace.Pace) { throttled = p.Throttled(l.Stream, now) })
-		l.stalled = throttled || l.backoff.Active() || s.behindDeferred(l)
-		if !l.stalled {
-			l.passedAt = time.Time{}
-			horizon = last(horizon, l.horizon)
-		} else if l.pieces > 0 {
+func (b *bypass) markStalled(now time.Time) (highestAcked wab.Position, anyStalled bool) {
+	for _, l := range b.pending.lanes.All() {
+		stalled := b.sender.Pacer.Throttled(l.ID().Stream, now) || l.BackingOff() || b.pending.followsSpilled(l)
+		l.Stall().Set(stalled)
+		if !stalled {
+			highestAcked = source.Later(highestAcked, l.HighestAcked())
+		} else if b.pending.outbox.hasLane(l) {
 			anyStalled = true
 		}
 	}
-	return horizon, anyStalled
+	return highestAcked, anyStalled
 }
 
-// deferAll defers the pieces of the lanes that have been passed for that long.
-func (s *session) deferAll(passed []*piece, after time.Duration, now time.Time) {
-	if len(passed) == 0 || len(s.inStage(storing)) > 0 || !s.drain.parking.isLoaded() {
+// spill spills the sub-batches of the lanes that have been passed for that long.
+func (b *bypass) spill(passed []*subBatch, after time.Duration, now time.Time) {
+	if len(passed) == 0 || b.pending.outbox.hasStage(storing) || !b.retries.Loaded() {
 		return
 	}
-	room := s.roomToDefer()
+	room := b.writer.roomToSpill()
 	for _, p := range passed {
 		l := p.lane
-		if l.passedAt.IsZero() {
-			l.passedAt = now
-		}
-		earlierInFlight := l.rule.Sequential() && l.calls > 0
-		if now.Sub(l.passedAt) < after || earlierInFlight || l.probe.underWay {
+		passedFor := l.Stall().NotePassed(now)
+		earlierInFlight := l.Rule().Sequential() && l.InFlight()
+		if passedFor < after || earlierInFlight || l.ProbePhase() == lane.ProbeUnderWay {
 			continue
 		}
-		if s.holdBack(p, p.len()) { // only the first records of a key may move to the store
+		if b.pending.block(p, p.Len()) { // only the first records of a key may move to the store
 			return
 		}
-		room -= int64(p.size().Bytes + p.len()*letterOverhead)
+		room -= int64(p.Size().Bytes + p.Len()*letterOverhead)
 		if room < 0 {
 			return
 		}
-		l.cancelProbe()
-		if s.expire(p, now) {
-			return // what is left of it must not be passed by later pieces
+		l.CancelProbe()
+		if b.pending.expire(p, now) {
+			return // what is left of it must not be passed by later sub-batches
 		}
-		l.deferredAt = now
+		l.Stall().NoteSpilled(now)
+		failure := l.LastFailure()
 		reason := "waits so that other tenants and signals can pass: " +
-			cmp.Or(l.lastFailure.Reason, "earlier records are parked")
-		s.deferPiece(p, reason, l.lastFailure.Status, now)
+			cmp.Or(failure.Reason, "earlier records are parked")
+		b.pending.outbox.replace(p, p.toSpill(reason, failure.Status, now))
 	}
-}
-
-// roomToDefer returns how many bytes of the store deferred records may still take. The rest is for bad records.
-func (s *session) roomToDefer() int64 {
-	store := s.drain.dead.Stats()
-	return store.MaxBytes/4*3 - store.Bytes
-}
-
-// deferPiece sends p to the store. Its letters have no attempts; see isDeferred.
-func (s *session) deferPiece(p *piece, reason string, status int, now time.Time) {
-	p.lane.deferring++
-	p.stage = storing
-	p.letters = make([]deadletter.Letter, p.len())
-	for i, r := range p.records {
-		p.letters[i] = deadletter.Letter{Record: r, Shard: p.shard, Reason: reason, Status: status, Died: now, Parked: true}
-	}
-}
-
-// isDeferred tells a deferred letter from one that was parked for its own failures.
-func isDeferred(l *deadletter.Letter) bool { return l.Parked && l.Attempts == 0 }
-
-// present reports whether the window has a record of l, or a probe does.
-func (l *lane) present() bool { return l.pieces > 0 || l.probe.busy() }
-
-// stale reports whether the search has skipped records that it would now want.
-func (a *lookahead) stale() bool {
-	return slices.ContainsFunc(a.skipped, func(l *lane) bool { return !l.present() })
-}
-
-// lookAhead starts to search the next part of the log.
-func (s *session) lookAhead(now time.Time) {
-	a := &s.lookahead
-	if a.reading || a.due.After(now) {
-		return
-	}
-	if a.stale() {
-		*a = lookahead{}
-	}
-	r := wab.Range{From: last(a.at, s.read), To: s.shard.origin.shard.Stats().Committed}
-	if !r.From.Before(r.To) {
-		return
-	}
-	present := map[stream]bool{}
-	a.skipped = nil
-	for _, l := range s.lanes {
-		if l.present() {
-			present[l.stream] = true
-			a.skipped = append(a.skipped, l)
-		}
-	}
-	finished := slices.Clone(s.finished)
-	var found items
-	var end wab.Position
-	a.reading = true
-	s.background(func() (err error) {
-		found, end, err = s.shard.origin.find(r, func(r *record.Record, at wab.Position) bool {
-			of := s.drain.to.streamOf(r)
-			return !finished.Has(at) && !present[of] && !of.rule.Keyed() // see keyscan.go for those
-		})
-		return err
-	}, func(err error) { // the feed reports a read error when it gets there
-		a.reading = false
-		a.at = end
-		if found.len() > 0 {
-			s.admitAhead(found)
-		} else if err != nil || end == r.From {
-			a.due = time.Now().Add(readRetryDelay)
-		}
-	})
-}
-
-// admitAhead adds a record to the window that the feed has yet to read.
-func (s *session) admitAhead(found items) {
-	l := s.laneOf(s.drain.to.streamOf(&found.records[0]))
-	if found.spans[0].From.Before(s.read) { // the feed was faster
-		return
-	}
-	s.replace(nil, &piece{items: s.keys.track(found), lane: l, slot: &slot{memory: found.size().Bytes}})
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -100,7 +101,7 @@ func TestLargeBatchesInFlightStayWithinTheMemoryBound(t *testing.T) {
 	const size = 1 << 20
 	e := &farEndpoint{distance: 200 * time.Millisecond}
 	deliverTo(t, e, 1000, slices.Repeat([]string{string(make([]byte, size))}, 120), Options{BatchRecords: 1})
-	if e.largest <= defaultInFlight*size || e.largest > windowBytes+size {
-		t.Errorf("%d bytes were in flight, want more than %d batches and at most %d", e.largest, defaultInFlight, windowBytes+size)
+	if e.largest <= defaultInFlight*size || e.largest > window.MaxBytes+size {
+		t.Errorf("%d bytes were in flight, want more than %d batches and at most %d", e.largest, defaultInFlight, window.MaxBytes+size)
 	}
 }

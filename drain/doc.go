@@ -17,10 +17,10 @@
 // remainder of a partly delivered batch, and each part of a split one, is a new batch with its own
 // key, so one key never identifies two different bodies.
 //
-// Restarts: the cursor stores the ranges that are finished ahead of it, so they are not resent. A
+// Restarts: the cursor stores the ranges that are acknowledged after it, so they are not resent. A
 // batch that was sent but not answered is resent with the same records and key, because the cursor
-// also stores the end of each in-flight batch as a mark.
-//   - After a clean shutdown, all marks are on disk.
+// also stores the boundary of each in-flight batch.
+//   - After a clean shutdown, all boundaries are on disk.
 //   - If Linger cut a batch short, its end is stored before it is sent. The contents of a full
 //     batch (BatchRecords or BatchBytes) depend only on where it starts, so its end is stored
 //     lazily, within wab.Options.CursorInterval. So is every end for a sink with
@@ -30,29 +30,54 @@
 //
 // # Parts
 //
-// Three packages under internal/ make the decisions. None has I/O or a clock, or imports another:
+// Each shard has a goroutine that runs a session, and one more goroutine runs the retry queue. A lane is the records
+// of one sinks.Stream in one shard. The packages under internal/ import only those in rows below their own:
 //
-//	pace       how many requests are in flight, how far apart and how large, and the retry budget
-//	blame      whether the records or the endpoint are at fault; one for each lane
-//	schedule   when a parked record is tried again, and when it is final
+//	drain                  the API, the statistics, and each shard's policy
+//	retry, lane, window    letters that wait; one lane's failures and probes; the cursor and the queues of keys
+//	send, source           calls to the sink, and the event loop; batches from the log
+//	route                  streams, order keys, and the limits that follow from the sink
+//	pace, blame, schedule  when a call may start; who is at fault; when a letter is due
 //
-// A lane is the records of one sinks.Stream in one shard. At a hub, an ordered stream has a lane for each
-// group of senders (senders.go). Each lane has an order.Rule. Each shard has a session, which carries out the
-// decisions for its lanes:
+// A session connects the parts of a shard's policy. Each of these types uses only those above it:
 //
-//	feed, feeder, origin   read batches from the shard
-//	admit, window, piece   hold the records between the cursor and the feed
-//	send, answer           send the oldest records, and apply each answer
-//	probe, watch           try later records while the oldest fail
-//	keyhold, keyscan       keep the order of each key (see orderkey.go)
-//	bypass                 keep a lane that waits out of the way of the others
-//	jobs                   write to the dead-letter store
+//	outbox           has the sub-batches: the parts of batches that are sent in one call
+//	pending          admits batches, blocks and unblocks the records of keys, and acknowledges records
+//	letterWriter     writes to the dead-letter store
+//	lookahead        finds another stream beyond a full window
+//	bypass           spills a stalled lane to the store, once other lanes have passed it
+//	keySpiller       does the same for the blocked records of a stuck key
+//	keyScanner       finds other keys beyond the window
+//	attempts         starts a call, and applies its result
+//	prober           reads and sends the probes for which lanes ask
+//	dispatcher       chooses each lane's next call: its oldest ready sub-batch that order.Rule allows
+//	statusReporter   publishes the state
 //
-// One retrier sends the letters that are due (parking, retrier, retrierdisk). It and the sessions each run
-// in a loop, and take turns at the pacer for each call to the sink.
+// # The states of a record
 //
-// A lane that keeps failing looks for a new record to probe (watch.go). If it is held, it looks at once if the
-// endpoint was accepting until then, and otherwise every 10 s. If it is backing off, it looks every 20 s.
+//	from       to         when
+//	unread     ready      the window admits its batch, or a search finds it ahead
+//	ready      sending    its lane and the pace allow a call
+//	ready      blocked    it would be sent, but an earlier record of its key is undelivered
+//	blocked    ready      it has become the first of its key
+//	blocked    storing    its key is stuck, and it is spilled
+//	ready      storing    its lane is stalled and it is spilled, or the operator sets it aside
+//	sending    delivered  the sink accepts it
+//	sending    ready      it is retried, its request is bisected, or the sink did not get to it
+//	sending    storing    it is to be parked, or the sink has named it as bad
+//	storing    overflow   the store is full; a spilled record becomes ready instead
+//	overflow   ready      its turn has come to be tried again
+//	sending    overflow   that attempt fails
+//	storing    waiting    the store has it as parked or spilled; also from overflow
+//	storing    final      the store has it as named or set aside; also from overflow
+//	waiting    delivered  the retry queue sends it, and the sink accepts it
+//	waiting    final      the sink names it as bad, or it keeps failing while others are accepted
+//	final      waiting    it is requeued
+//	ready      expired    it is older than Options.MaxAge; also from overflow
+//
+// A probe is a copy. If the sink accepts it, the original is delivered, whether it was unread or ready. The shard
+// acknowledges a record when it becomes delivered, waiting, final or expired. A crash makes every record unread whose
+// acknowledgement is not in the saved cursor.
 //
 // # Panics and hangs
 //

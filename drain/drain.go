@@ -3,16 +3,19 @@ package drain
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Shard is the drain's view of a log shard: a *wab.Shard, or a *fanout.Consumer if several drains
@@ -30,16 +33,12 @@ type Shard interface {
 // Drain delivers the records of a set of shards, and requeued dead letters, to one sink. It is safe
 // for concurrent use.
 type Drain struct {
-	opts      Options
-	to        *destination
-	dead      *deadletter.Store
-	shards    []*shardWorker
-	pacer     *pacer
-	parking   *parking
-	lingering *lingering
-	turns     turn.Scheduler
-	paused    atomic.Bool
-	ran       atomic.Bool
+	sender      *send.Sender
+	flush       *source.Flush
+	shards      shardWorkers
+	retries     *retry.Queue
+	retryWorker worker
+	ran         atomic.Bool
 }
 
 // requeueWorker is the shard number of the worker that delivers requeued and parked letters.
@@ -57,39 +56,33 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 	if err != nil {
 		return nil, err
 	}
-	d := &Drain{opts: filled, dead: dead, lingering: newLingering(), turns: turns}
-	d.to = newDestination(sink, &d.opts, opts.MaxInFlight)
-	d.pacer = &pacer{pace: pace.New(d.to.limits(&d.opts))}
-	d.parking = &parking{retrier: newWorker(d, requeueWorker), capacity: maxScheduled}
-	d.parking.reset()
-	for _, s := range shards {
-		st := s.Stats()
-		w := &shardWorker{
-			worker:   newWorker(d, st.Shard),
-			origin:   &shardOrigin{shard: cursorOf(s), number: st.Shard, dead: dead, opts: &d.opts, lingering: d.lingering},
-			asides:   make(chan func()),
-			discards: make(chan func()),
-		}
-		w.meter.stats.Confirmed = st.Confirmed
-		w.meter.stats.Read = st.Confirmed
-		d.shards = append(d.shards, w)
+	router := route.New(sinks.AbilitiesOf(sink), filled.routeConfig(opts.MaxInFlight))
+	d := &Drain{
+		sender:      send.New(sink, router, filled.sendConfig(turns)),
+		flush:       source.NewFlush(),
+		retryWorker: newWorker(requeueWorker, &filled, turns),
+	}
+	d.retries = retry.New(dead, d.sender, d.retryWorker.Worker)
+	reading := source.Config{Router: router, Sources: filled.sources(), Linger: filled.Linger, Flush: d.flush}
+	for _, shard := range shards {
+		start := shard.Stats()
+		w := newWorker(start.Shard, &filled, turns)
+		w.meter.update(func(st *ShardStats) {
+			st.Confirmed = start.Confirmed
+			st.Read = start.Confirmed
+		})
+		d.shards = append(d.shards, &shardWorker{worker: w, config: sessionConfig{
+			log:         source.New(shard, reading),
+			commands:    newCommands(),
+			meter:       w.meter,
+			sender:      d.sender,
+			retries:     d.retries,
+			store:       dead,
+			expiry:      expiry{maxAge: filled.MaxAge, started: filled.Started},
+			isOnlyShard: len(shards) == 1,
+		}})
 	}
 	return d, nil
-}
-
-// workerOf returns the worker of a shard, or the first one if the log has no such shard.
-func (d *Drain) workerOf(shard int) *worker {
-	if len(d.shards) == 0 {
-		return d.parking.retrier
-	}
-	i := slices.IndexFunc(d.shards, func(w *shardWorker) bool { return w.number == shard })
-	return d.shards[max(i, 0)].worker
-}
-
-func (d *Drain) wakeShards() {
-	for _, w := range d.shards {
-		w.signal()
-	}
 }
 
 var errRanBefore = errors.New("drain: Run was already called")
@@ -106,26 +99,28 @@ func (d *Drain) Run(ctx context.Context) error {
 	for i, w := range d.shards {
 		wg.Go(func() { errs[i] = w.supervise(ctx, w.run) })
 	}
-	err := d.parking.retrier.supervise(ctx, d.runRetrier)
+	err := d.retryWorker.supervise(ctx, func(ctx context.Context) error {
+		return d.retries.Run(ctx, d.shards, retryMeter{d.retryWorker.meter, d.shards})
+	})
 	wg.Wait()
 	return errors.Join(append(errs, err)...)
 }
 
 // Flush ends Options.Linger for good: partial batches are sent at once.
-func (d *Drain) Flush() { d.lingering.end(true) }
+func (d *Drain) Flush() { d.flush.End(true) }
 
 // EndLinger is like Flush for the records that have been appended so far. Later ones linger as usual.
-func (d *Drain) EndLinger() { d.lingering.end(false) }
+func (d *Drain) EndLinger() { d.flush.End(false) }
 
 // RetryNow ends every backoff and hold, and makes the parked records due, because the cause may have been
 // repaired. A Retry-After and the rate limits still apply.
 func (d *Drain) RetryNow() {
-	d.pacer.with((*pace.Pace).RetryNow)
+	d.sender.Pacer.RetryNow()
 	for _, w := range d.shards {
-		w.retryNow.Store(true)
+		w.config.commands.retryNow.Store(true)
 	}
-	d.wakeShards()
-	d.parking.retryNow(time.Now())
+	d.shards.Wake()
+	d.retries.RetryNow(time.Now())
 }
 
 // Pause prevents new attempts. Attempts in flight run to completion.
@@ -135,17 +130,56 @@ func (d *Drain) Pause() { d.setPaused(true) }
 func (d *Drain) Resume() { d.setPaused(false) }
 
 func (d *Drain) setPaused(to bool) {
-	d.paused.Store(to)
-	d.wakeShards()
-	d.parking.retrier.signal()
+	d.sender.SetPaused(to)
+	d.shards.Wake()
+	d.retryWorker.Waker.Wake()
 }
 
 // Stats returns a snapshot of the drain's state. It does no I/O.
 func (d *Drain) Stats() Stats {
-	st := Stats{Paused: d.paused.Load()}
+	st := Stats{Paused: d.sender.Paused()}
 	for _, w := range d.shards {
 		st.Shards = append(st.Shards, w.meter.snapshot())
 	}
-	st.Requeued = d.parking.retrier.meter.snapshot()
+	st.Requeued = d.retryWorker.meter.snapshot()
 	return st
+}
+
+// SetAside makes a final dead letter of a record that a shard is trying to deliver, such as the one
+// in ShardStats.Blocking, so that later records can go. It waits for a request in flight, and returns
+// nil once the record is in the store. It must be called while Run is running.
+func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
+	for _, w := range d.shards {
+		if err := w.config.commands.setAside(ctx, id); !errors.Is(err, ErrNotInTheWay) {
+			return err
+		}
+	}
+	return ErrNotInTheWay
+}
+
+// Discard gives up the oldest records of the backlog, until about keepBytes of it are left. It cancels
+// the requests in flight, so some of those records may have arrived. It returns their number, which
+// ShardStats.Discarded also counts. Dead letters stay. It must be called while Run is running.
+func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, err error) {
+	stats, total := make([]wab.Stats, len(d.shards)), int64(0)
+	for i, w := range d.shards {
+		stats[i] = w.config.log.Stats()
+		total += stats[i].BacklogBytes
+	}
+	for i, w := range d.shards {
+		if stats[i].BacklogRecords == 0 || keepBytes > 0 && total <= keepBytes {
+			continue
+		}
+		share := float64(stats[i].BacklogBytes) / float64(max(total, 1))
+		to := w.config.log.Newest(int64(share*float64(keepBytes)), stats[i].Committed)
+		var discarded uint64
+		var failed error
+		discard := func() { discarded, failed = w.discard(to) }
+		if canceled := w.config.commands.betweenSessions(ctx, discard); canceled != nil {
+			return records, errors.Join(err, canceled)
+		}
+		records += discarded
+		err = errors.Join(err, failed)
+	}
+	return records, err
 }

@@ -4,21 +4,35 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// A record beyond the window may be sent only if no unread record before it has its key. A session needs such records
-// as probes while a lane keeps failing, and to pass a window that is full of records that wait. It then reads the log
-// from the end of the window, and notes the first record of each key.
-
 // maxScanned limits the records that a scan notes, and so its memory.
 const maxScanned = 64 << 10
 
-// keyScan is the state of that search. A session discards it whenever a record with a key is finished.
+// keyScanner finds records beyond the window that are the first of their key. Only those may be sent ahead. A shard
+// needs them as probes while a lane keeps failing, and to pass a window that is full of records that wait.
+type keyScanner struct {
+	pending *pending
+	loop    *send.Loop
+	log     *source.Log
+	router  *route.Router
+	retries *retry.Queue
+
+	scan *keyScan // see current
+}
+
+// keyScan is one reading of the log from the end of the window.
 type keyScan struct {
+	version uint64 // of the window's keys
 	reading bool
 	retryAt time.Time // after a read error
 	at      wab.Position
@@ -30,38 +44,43 @@ type keyScan struct {
 type scanned struct {
 	span   wab.Range
 	key    order.ID
-	stream stream
+	stream route.Stream
 }
 
-func (c *keyScan) isReading() bool { return c != nil && c.reading }
+// current returns the scan, or nil if there is none. Acknowledging any record with a key outdates a scan.
+func (k *keyScanner) current() *keyScan {
+	if k.scan == nil || k.scan.version != k.pending.keys.Version() {
+		return nil
+	}
+	return k.scan
+}
 
-// scanKeys takes the next step of the scan if one is needed. It returns when to call it again, or the zero time.
-func (s *session) scanKeys(now time.Time) time.Time {
-	if !s.drain.to.plan.Keyed() || !s.drain.parking.isLoaded() {
+func (k *keyScanner) isReading() bool {
+	scan := k.current()
+	return scan != nil && scan.reading
+}
+
+// step advances the scan if one is needed.
+func (k *keyScanner) step(now time.Time) time.Time {
+	k.scan = k.current()
+	if !k.router.Plan.Keyed() || !k.retries.Loaded() {
 		return time.Time{}
 	}
-	failing, working := false, false
-	for _, l := range s.lanes {
-		if l.rule.Keyed() && l.pieces > 0 {
-			failing = failing || l.keepsFailing()
-			working = working || !l.stalled
-		}
-	}
-	blocked := !working && s.usage().crowded()
+	failing, blocked := k.reasonsToScan()
 	if !failing && !blocked {
 		return time.Time{}
 	}
-	if s.scan == nil {
-		s.scan = &keyScan{seen: map[order.ID]bool{}}
+	if k.scan == nil {
+		k.scan = &keyScan{version: k.pending.keys.Version(), seen: map[order.ID]bool{}}
 	}
-	if s.scan.reading {
+	if k.scan.reading {
 		return time.Time{}
 	}
-	if s.scan.retryAt.After(now) {
-		return s.scan.retryAt
+	if k.scan.retryAt.After(now) {
+		return k.scan.retryAt
 	}
-	if !blocked || !s.admitFirst() {
-		s.scanMore()
+	if !blocked || !k.admitFirst(k.scan) {
+		k.readMore(k.scan)
 	}
 	if blocked {
 		return now.Add(bypassInterval) // nothing else would notice a new record
@@ -69,98 +88,105 @@ func (s *session) scanKeys(now time.Time) time.Time {
 	return time.Time{}
 }
 
-// keepsFailing reports whether l will soon want probes.
-func (l *lane) keepsFailing() bool {
-	return (l.backoff.Outage() || l.backoff.Held()) && l.trouble != Unreachable
+// reasonsToScan reports whether a lane with keys keeps failing, and whether the window is full while none works.
+func (k *keyScanner) reasonsToScan() (failing, blocked bool) {
+	working := false
+	for _, l := range k.pending.lanes.All() {
+		if l.Rule().Keyed() && k.pending.outbox.hasLane(l) {
+			failing = failing || l.KeepsFailing()
+			working = working || !l.Stall().Active()
+		}
+	}
+	return failing, !working && k.pending.usage().crowded()
 }
 
-// scanMore starts to read the next part of the log.
-func (s *session) scanMore() {
-	c, to := s.scan, s.drain.to
-	r := wab.Range{From: last(c.at, s.read), To: s.shard.origin.layout().end()}
-	if !r.From.Before(r.To) || len(c.firsts) >= maxScanned {
+// readMore starts to read the next part of the log.
+func (k *keyScanner) readMore(scan *keyScan) {
+	unread := wab.Range{From: source.Later(scan.at, k.pending.tracker.Read()), To: k.log.End()}
+	if !unread.From.Before(unread.To) || len(scan.firsts) >= maxScanned {
 		return
 	}
 	var read []scanned
 	var end wab.Position
-	c.reading = true
-	s.background(func() (err error) {
-		end, err = s.shard.origin.search(r, func(one items) bool {
-			if of := to.streamOf(&one.records[0]); of.rule.Keyed() {
-				read = append(read, scanned{one.spans[0], to.keys.idOf(&one.records[0], one.shard, of), of})
+	scan.reading = true
+	k.loop.Background(func() (err error) {
+		end, err = k.log.Search(unread, func(one source.List) bool {
+			if of := k.router.StreamOf(&one.Records[0]); of.Rule.Keyed() {
+				read = append(read, scanned{one.Spans[0], k.router.Keys.IDOf(&one.Records[0], one.Shard, of), of})
 			}
 			return true
 		})
 		return err
-	}, func(err error) { // the feed reports a read error when it gets there
-		c.reading = false
-		c.at = end
-		if err != nil || end == r.From {
-			c.retryAt = time.Now().Add(readRetryDelay)
+	}, func(err error) { // the batcher reports a read error when it gets there
+		scan.reading = false
+		scan.at = end
+		if err != nil || end == unread.From {
+			scan.retryAt = time.Now().Add(source.RetryDelay)
 		}
 		for _, one := range read {
-			if s.finished.Has(one.span.From) || c.seen[one.key] {
+			if k.pending.tracker.IsAcked(one.span.From) || scan.seen[one.key] {
 				continue
 			}
-			c.firsts = append(c.firsts, one)
-			c.seen[one.key] = one.key != 0
+			scan.firsts = append(scan.firsts, one)
+			scan.seen[one.key] = one.key != 0
 		}
 	})
 }
 
 // maySendAhead reports whether a record that the scan has noted is still unread, and the first of its key.
-func (s *session) maySendAhead(r scanned) bool {
-	if r.span.From.Before(s.read) || s.finished.Has(r.span.From) {
+func (k *keyScanner) maySendAhead(r scanned) bool {
+	if k.pending.tracker.HasRead(r.span.From) || k.pending.tracker.IsAcked(r.span.From) {
 		return false
 	}
-	_, inStore := s.drain.parking.firstInStore(r.stream.in(s.shard.number), r.key)
-	return !inStore && len(s.keys.queues.Of(r.key)) == 0
+	_, inStore := k.retries.FirstInStore(r.stream.In(k.log.Number()), r.key)
+	return !inStore && !k.pending.keys.Has(r.key)
 }
 
 // admitFirst starts to read the next record that could pass a crowded window, and reports whether there is one.
-func (s *session) admitFirst() bool {
-	c := s.scan
-	i := slices.IndexFunc(c.firsts, func(r scanned) bool { return s.maySendAhead(r) && !s.laneOf(r.stream).stalled })
+func (k *keyScanner) admitFirst(scan *keyScan) bool {
+	i := slices.IndexFunc(scan.firsts, func(r scanned) bool {
+		return k.maySendAhead(r) && !k.pending.lanes.Of(r.stream).Stall().Active()
+	})
 	if i < 0 {
 		return false
 	}
-	next := c.firsts[i]
-	var found items
-	c.reading = true
-	s.background(func() (err error) {
-		found, _, err = s.shard.origin.find(next.span, func(*record.Record, wab.Position) bool { return true })
+	next := scan.firsts[i]
+	var found source.List
+	scan.reading = true
+	k.loop.Background(func() (err error) {
+		found, _, err = k.log.Find(next.span, func(*record.Record, wab.Position) bool { return true })
 		return err
 	}, func(error) {
-		c.reading = false
+		scan.reading = false
 		switch {
-		case found.len() == 0:
-			c.retryAt = time.Now().Add(readRetryDelay)
-		case c == s.scan && s.maySendAhead(next):
-			found.keys = []order.ID{next.key}
-			c.firsts = slices.Delete(c.firsts, i, i+1)
-			s.admitAhead(found)
+		case found.Len() == 0:
+			scan.retryAt = time.Now().Add(source.RetryDelay)
+		case scan == k.current() && k.maySendAhead(next):
+			found.Keys = []order.ID{next.key}
+			scan.firsts = slices.Delete(scan.firsts, i, i+1)
+			k.pending.admitAhead(found)
 		}
 	})
 	return true
 }
 
 // firstOfKeys returns the records of l that no earlier record with their key keeps from being a probe.
-func (s *session) firstOfKeys(l *lane) tally.Ranges {
+func (k *keyScanner) firstOfKeys(l *lane.Lane) tally.Ranges {
 	var spans []wab.Range
-	for _, p := range s.inStage(ready) {
+	for _, p := range k.pending.outbox.inStage(ready) {
 		if p.lane != l {
 			continue
 		}
-		for i, mustWait := range s.mustWait(l, p.items) {
-			key, span := p.keys[i], p.spans[i]
-			if key == 0 || !mustWait && s.keys.queues.Of(key)[0].At == positionOf(span) {
+		for i, mustWait := range k.pending.mustWait(l, p.List) {
+			key, span := p.Keys[i], p.Spans[i]
+			if key == 0 || !mustWait && k.pending.keys.IsFirst(key, span) {
 				spans = append(spans, span)
 			}
 		}
 	}
-	if s.scan != nil {
-		for _, r := range s.scan.firsts {
-			if r.stream == l.stream && s.maySendAhead(r) {
+	if scan := k.current(); scan != nil {
+		for _, r := range scan.firsts {
+			if r.stream == l.Stream() && k.maySendAhead(r) {
 				spans = append(spans, r.span)
 			}
 		}
@@ -169,12 +195,13 @@ func (s *session) firstOfKeys(l *lane) tally.Ranges {
 }
 
 // searchedUpTo returns how far the candidates for a probe of l are known, given the end of the log.
-func (s *session) searchedUpTo(l *lane, end wab.Position) wab.Position {
+func (k *keyScanner) searchedUpTo(l *lane.Lane, end wab.Position) wab.Position {
+	scan, read := k.current(), k.pending.tracker.Read()
 	switch {
-	case !l.rule.Keyed(), s.scan != nil && len(s.scan.firsts) >= maxScanned:
+	case !l.Rule().Keyed(), scan != nil && len(scan.firsts) >= maxScanned:
 		return end
-	case s.scan == nil:
-		return first(end, s.read)
+	case scan == nil:
+		return source.Earlier(end, read)
 	}
-	return first(end, last(s.read, s.scan.at))
+	return source.Earlier(end, source.Later(read, scan.at))
 }

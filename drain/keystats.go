@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -32,32 +33,23 @@ type StuckKey struct {
 	Waiting int  // later records in the store
 }
 
-const (
-	mostStuckKeys = 20
-	// unmatchedAfter is how many records must lack a field of the key before that is reported.
-	unmatchedAfter = 10
-)
+const mostStuckKeys = 20
 
 // KeyStats returns a snapshot of the ordering keys. It does no I/O.
 func (d *Drain) KeyStats() (st KeyStats) {
-	st.Unmatched = d.to.keys.fields.Unmatched(unmatchedAfter)
-	d.parking.mu.Lock()
-	defer d.parking.mu.Unlock()
-	for _, l := range d.parking.lanes {
-		for _, line := range l.lines.All() {
-			head := &line[0].Value
-			if head.failure == nil {
-				st.Moving += len(line)
-				continue
-			}
-			st.Stuck++
-			st.Waiting += len(line) - 1
-			st.note(StuckKey{
-				Key: head.failure.key, Shard: l.Shard, ID: head.id, Reason: head.failure.reason,
-				Status: head.failure.status, Final: head.state == lineFinal, Waiting: len(line) - 1,
-			})
+	st.Unmatched = d.sender.Router.Keys.Unmatched()
+	d.retries.VisitKeys(func(k retry.KeyStatus) {
+		if !k.Stuck {
+			st.Moving += k.Letters
+			return
 		}
-	}
+		waiting := k.Letters - 1
+		st.Stuck++
+		st.Waiting += waiting
+		st.note(StuckKey{
+			Key: k.Key, Shard: k.Shard, ID: k.ID, Reason: k.Reason, Status: k.Status, Final: k.Final, Waiting: waiting,
+		})
+	})
 	return st
 }
 

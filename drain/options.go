@@ -3,9 +3,15 @@ package drain
 import (
 	"cmp"
 	"math/rand/v2"
+	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
@@ -81,9 +87,8 @@ const (
 	maxBatchRecords = 1 << 20
 	maxBatchBytes   = 1 << 30
 	// defaultInFlight is how many batches are in flight without Options.MaxInFlight. More are added
-	// while that helps, and the window holds less than windowBytes.
+	// while that helps, and the window holds less than window.MaxBytes.
 	defaultInFlight = 4
-	windowBytes     = 32 << 20
 )
 
 // Declare declares the settings of the [drain] section.
@@ -193,9 +198,38 @@ func setDefault[T comparable](v *T, def T) {
 // sources returns the sources whose records are delivered.
 func (o *Options) sources() record.SourceSet { return cmp.Or(o.SourceSet, o.Sources.Set()) }
 
-func (o *Options) waits() pace.Waits {
-	return pace.Waits{Least: o.BackoffMin, Most: o.BackoffMax, Hold: o.HoldInterval, Jitter: o.Jitter}
+func checkOrderKey(f *setting.Faults, text string) {
+	t, err := field.Parse(text)
+	switch {
+	case err != nil:
+		f.Add("order_key", "%v", err)
+	case text != "" && !t.HasFields():
+		f.Add("order_key", "%q names no field: write \"{.%s}\" for that field of the record's JSON", text,
+			strings.TrimLeft(strings.TrimSpace(text), "$."))
+	case t.Names("id"):
+		f.Add("order_key", "{id} is different for every record, so it orders nothing: write {.id} for the record's "+
+			"own field")
+	}
 }
 
-// stopGrace returns how long calls may go on after the drain is told to stop.
-func (o *Options) stopGrace() time.Duration { return o.StopTimeout / 10 * 9 }
+// routeConfig takes MaxInFlight as it was before fill.
+func (o *Options) routeConfig(maxInFlight int) route.Config {
+	return route.Config{
+		Order:      order.Settings{OrderKey: o.OrderKey, NeverOvertake: o.NeverOvertake, MaxInFlight: maxInFlight},
+		OpenRecord: o.OpenRecord,
+		Rates:      pace.Rates{Records: o.RateLimit, Bytes: o.ByteRateLimit, Requests: o.RequestRateLimit},
+		Batch:      pace.Size{Records: o.BatchRecords, Bytes: o.BatchBytes},
+		InFlight:   o.MaxInFlight,
+	}
+}
+
+func (o *Options) sendConfig(turns turn.Scheduler) send.Config {
+	return send.Config{
+		SinkTimeout:   o.SinkTimeout,
+		HangGrace:     o.HangGrace,
+		StopTimeout:   o.StopTimeout,
+		RetryAfterMax: o.RetryAfterMax,
+		Waits:         pace.Waits{Least: o.BackoffMin, Most: o.BackoffMax, Hold: o.HoldInterval, Jitter: o.Jitter},
+		Turns:         turns,
+	}
+}

@@ -1,186 +1,142 @@
 package drain
 
 import (
-	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// probe reads and sends the records that a lane's blame.Prober asks for. Meanwhile the lane sends nothing
-// else, so no record is in two requests at once.
-type probe struct {
-	blame.Prober
-	underWay   bool         // it is being read or sent
-	loaded     *piece       // it was read, and waits for the pace
-	newest     wab.Position // the end of the log when its newest record was last tried
-	tries      wab.Position // what newest becomes once loaded is sent
-	failedHead wab.Position // the last probe that failed while it was the oldest record of the lane
-	watch      watch
+// prober reads and sends the probes for which the lanes ask. The state of each probe is in its lane.
+type prober struct {
+	pending  *pending
+	attempts *attempts
+	scanner  *keyScanner
+	loop     *send.Loop
+	log      *source.Log
+	router   *route.Router
 }
 
-func (p *probe) busy() bool { return p.Due() || p.underWay }
-
-func (p *probe) accepted() {
-	p.Accepted()
-	p.loaded = nil
-	p.newest = wab.Position{}
-	p.tries = wab.Position{}
-	p.watch = watch{}
-}
-
-// sendProbes takes the next step of each probe. It returns when to call it again, or the zero time.
-func (s *session) sendProbes(now time.Time) (next time.Time) {
-	for _, l := range s.lanes {
-		switch {
-		case l.probe.underWay || !l.probe.Due():
-		case l.probe.loaded == nil:
-			s.loadProbe(l)
-		default:
-			next = earliest(next, s.sendProbe(l, now))
+// step advances the probe and the watch of each lane.
+func (r *prober) step(now time.Time) (next time.Time) {
+	for _, l := range r.pending.lanes.All() {
+		switch l.ProbePhase() {
+		case lane.ProbeDue:
+			r.load(l)
+		case lane.ProbeLoaded:
+			next = wait.Earliest(next, r.send(l, now))
 		}
-		awaitsTurn := l.probe.Waits() && !l.probe.underWay // which can be a whole hold away
-		if !l.probe.busy() || awaitsTurn {
-			next = earliest(next, s.lookForNew(l, now))
+		if !r.pending.outbox.hasLane(l) {
+			continue
 		}
+		again, probeIsDue := l.Watch(r.log.End, !r.scanner.isReading(), now)
+		if probeIsDue {
+			r.load(l)
+		}
+		next = wait.Earliest(next, again)
 	}
 	return next
 }
 
-// candidates returns the records of the log that could be a probe for the piece oldest.
-func (s *session) candidates(oldest *piece, log layout) layout {
-	taken := slices.Clone(s.finished)
-	for _, p := range s.pieces {
+// candidates returns the records of the log that could be a probe for a lane, given its oldest sub-batch.
+func (r *prober) candidates(oldest *subBatch, log source.Layout) source.Layout {
+	taken := r.pending.tracker.Acked()
+	for _, p := range r.pending.outbox.all {
 		if p.stage != ready || p.lane != oldest.lane {
-			taken.Add(p.spans...)
+			taken.Add(p.Spans...)
 		}
 	}
-	triedAlone := oldest.len() == 1 || s.drain.to.OneByOne
+	triedAlone := oldest.Len() == 1 || r.router.Able.OneByOne
 	if triedAlone && oldest.tries > 0 {
-		taken.Add(oldest.spans[0])
+		taken.Add(oldest.Spans[0])
 	}
-	open := log.within(tally.Ranges{{From: oldest.spans[0].From, To: log.end()}}.Without(taken))
-	if oldest.lane.rule.Keyed() {
-		return open.within(s.firstOfKeys(oldest.lane))
+	open := log.Within(tally.Ranges{{From: oldest.Start(), To: log.End()}}.Without(taken))
+	if oldest.lane.Rule().Keyed() {
+		return open.Within(r.scanner.firstOfKeys(oldest.lane))
 	}
 	return open
 }
 
-// loadProbe starts to read the next probe of l.
-func (s *session) loadProbe(l *lane) {
-	oldest := s.oldestOf(l)
+// load starts to read the next probe of l.
+func (r *prober) load(l *lane.Lane) {
+	oldest := r.pending.outbox.oldestOf(l)
 	if oldest == nil || oldest.stage == sending { // its answer will say whether a probe is needed
-		l.probe.Cancel()
+		l.CancelProbe()
 		return
 	}
-	origin, log := s.shard.origin, s.shard.origin.layout()
-	end := s.searchedUpTo(l, log.end())
-	open := s.candidates(oldest, log)
-	if len(open) == 0 {
-		l.probe.Cancel()
-		l.probe.newest = end
+	log := r.log.Layout()
+	open := r.candidates(oldest, log)
+	target, ok := l.ChooseProbe(open.Count(), r.scanner.searchedUpTo(l, log.End()))
+	if !ok {
 		return
 	}
-	target := l.probe.Target(l.rule, open.count(), l.probe.newest != end)
-	inFlight := l.calls > 0 // the newest record may be among those, and is then yet to be tried alone
-	l.probe.tries = l.probe.newest
-	if target == blame.Newest && !inFlight {
-		l.probe.tries = end
-	}
-	wanted := func(r *record.Record, at wab.Position) bool {
-		return tally.Ranges(open).Has(at) && s.drain.to.streamOf(r) == l.stream
-	}
-	var found items
-	l.probe.underWay = true
-	s.background(func() (err error) {
-		if target == blame.Newest {
-			found, err = origin.findLast(open, wanted)
-		} else {
-			found, _, err = origin.find(wab.Range{From: open.nth(target), To: open.end()}, wanted)
-		}
-		found = s.drain.to.keys.withKeys(found, l.stream)
+	stream := l.Stream()
+	var found source.List
+	r.loop.Background(func() (err error) {
+		found, err = r.read(stream, open, target)
 		return err
-	}, func(error) { // the feed reports a read error when it gets there
-		l.probe.underWay = false
-		if s.unexpired(found, time.Now()).len() == 0 {
-			l.probe.newest = l.probe.tries
-			l.probe.Failed(0)
-		} else if l.probe.Due() {
-			l.probe.loaded = &piece{items: found, lane: l}
-		}
+	}, func(error) { // the batcher reports a read error when it gets there
+		l.ProbeRead(r.pending.expiry.keep(found, time.Now()))
 	})
 }
 
-// sendProbe sends the probe that is loaded. It returns when to try again, or the zero time.
-func (s *session) sendProbe(l *lane, now time.Time) time.Time {
-	p := l.probe.loaded
-	kind := pace.Probe
-	if l.probe.Waits() {
-		if again, ok := l.backoff.Ask(now); !ok {
-			return again
-		}
-		kind = pace.Delivery
+// read returns the candidate of a stream that is nearest to the target. It runs in the background.
+func (r *prober) read(of route.Stream, candidates source.Layout, target int) (found source.List, err error) {
+	wanted := func(rec *record.Record, at wab.Position) bool {
+		return tally.Ranges(candidates).Has(at) && r.router.StreamOf(rec) == of
 	}
-	t, again := s.permit(l.Lane, kind, p.size(), now)
-	if t != nil {
-		l.probe.loaded = nil
-		l.probe.newest = l.probe.tries
-		l.probe.underWay = true
-		s.send(p, t, s.finishProbe)
+	if target == blame.Newest {
+		found, err = r.log.FindLast(candidates, wanted)
+	} else {
+		found, _, err = r.log.Find(wab.Range{From: candidates.Nth(target), To: candidates.End()}, wanted)
+	}
+	found.Keys = r.router.Keys.IDsOf(found.Records, found.Shard, of)
+	return found, err
+}
+
+// send sends the probe that is loaded. It returns when to try again, or the zero time.
+func (r *prober) send(l *lane.Lane, now time.Time) time.Time {
+	probe, kind, again := l.LoadedProbe(now)
+	if probe.Len() == 0 {
+		return again
+	}
+	permit, again := r.loop.Permit(l.ID(), kind, probe.Size(), now)
+	if permit != nil {
+		r.attempts.start(&subBatch{List: probe, lane: l}, permit, r.finish)
 	}
 	return again
 }
 
-// cancelProbe calls off a probe that is not under way, because the records of l are about to change.
-func (l *lane) cancelProbe() {
-	l.probe.Cancel()
-	l.probe.loaded = nil
+// finish applies the result of a probe.
+func (r *prober) finish(probe *subBatch, v send.Result) pace.Failure {
+	oldest := r.pending.outbox.oldestOf(probe.lane)
+	isOldest := oldest != nil && oldest.Start() == probe.Start()
+	forPace, failed := probe.lane.ProbeEnded(v, probe.Start(), isOldest)
+	switch {
+	case v.Delivered > 0:
+		r.attempts.accepted(probe, v, true)
+		r.pending.dropAcked()
+	case failed && isOldest:
+		r.separateFirst(oldest, v.Outcomes[0])
+	}
+	return forPace
 }
 
-// finishProbe applies the result of a probe.
-func (s *session) finishProbe(p *piece, v result) pace.Failure {
-	l := p.lane
-	l.probe.underWay = false
-	if v.refusal() != pace.None && l.probe.Throttled() {
-		l.backoff.Fail(v.permit, s.drain.pacer.started(), s.opts.waits(), v.ended)
-		return v.failures[0].ofEndpoint(&l.backoff)
-	}
-	if v.delivered == 0 {
-		if oldest := s.oldestOf(l); oldest != nil && oldest.spans[0].From == p.spans[0].From {
-			l.probe.failedHead = p.spans[0].From
-		}
-		l.probe.Failed(v.ended.Sub(v.permit.Started) + v.wait)
-		s.separateFirst(p, v.outcomes[0])
-		if len(v.failures) == 0 {
-			return pace.None
-		}
-		if !s.drain.pacer.allowProbe(l.Lane) {
-			l.probe.Cancel() // the next probe follows the next retry, after its backoff
-		}
-		return v.failures[0].ofEndpoint(&l.backoff)
-	}
-	s.accepted(p, v, true)
-	for _, q := range s.inStage(ready) { // the window may hold the original
-		if rest := s.unfinished(q.items); rest.len() < q.len() {
-			s.replace(q, q.part(rest))
-		}
-	}
-	return pace.None
-}
-
-// separateFirst makes a piece of a probe that is the first record of an ordered lane, if alone it fails
-// otherwise than in its request. That request has two faults then, and one hides the other.
-func (s *session) separateFirst(probe *piece, o sinks.Outcome) {
-	p := s.oldestOf(probe.lane)
-	if p == nil || !p.lane.rule.Sequential() || p.spans[0].From != probe.spans[0].From {
-		return
-	}
-	if !o.Unsent && o.Status != p.outcome.Status {
-		s.replace(p, p.part(p.slice(0, 1)), p.part(p.slice(1, p.len())))
+// separateFirst makes a sub-batch of the first record of an ordered lane, if alone it fails otherwise than in its
+// request. That request has two faults then, and one hides the other.
+func (r *prober) separateFirst(oldest *subBatch, alone sinks.Outcome) {
+	failsOtherwise := !alone.Unsent && alone.Status != oldest.outcome.Status
+	if oldest.lane.Rule().Sequential() && failsOtherwise {
+		first, rest := oldest.split(1)
+		r.pending.outbox.replace(oldest, first, rest)
 	}
 }

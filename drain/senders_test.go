@@ -14,32 +14,6 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-func TestAThousandSendersShareGroupsAndStayInThem(t *testing.T) {
-	var s senders
-	first, lanes := map[[2]int]int{}, map[[2]int]int{}
-	for round := range 2 {
-		for stream := range 10 {
-			for sender := range 1000 {
-				group := s.groupOf(stream, fmt.Sprint("shop-", sender))
-				if round == 0 {
-					first[[2]int{stream, sender}] = group
-					lanes[[2]int{stream, group}]++
-				} else if group != first[[2]int{stream, sender}] {
-					t.Fatalf("sender %d of stream %d has changed its group", sender, stream)
-				}
-			}
-		}
-	}
-	for group := range senderGroups {
-		if n := lanes[[2]int{0, group}]; n < 5 || n > 32 {
-			t.Errorf("group %d has %d senders", group, n)
-		}
-	}
-	if len(lanes) > maxGroups+10 {
-		t.Errorf("%d lanes", len(lanes))
-	}
-}
-
 const fleetAnswer = 50 * time.Millisecond
 
 // fleetSink takes payloads like "SENDER NUMBER". Every failEvery-th call fails, unless that is 0.
@@ -75,7 +49,7 @@ func (s *fleetSink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 
 func TestSendersAreDeliveredConcurrentlyAndEachInOrder(t *testing.T) {
 	t.Parallel()
-	const batch = 100
+	const batch, senderGroups = 100, 64
 	lines := sinks.Abilities{Sender: senderIn, Stream: func(*record.Record) sinks.Stream { return sinks.Stream{Ordered: true} }}
 	requests := sinks.Abilities{
 		Sender: senderIn, Stream: func(*record.Record) sinks.Stream { return sinks.Stream{} },

@@ -3,142 +3,196 @@ package drain
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/blame"
-	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/order"
-	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/drain/internal/window"
 )
 
-// session delivers the records of one shard, from its cursor on.
+// sessionConfig is what a session is given. All of it outlasts the session.
+type sessionConfig struct {
+	log      *source.Log
+	commands *commands
+	meter    *meter
+
+	sender      *send.Sender
+	retries     *retry.Queue
+	store       *deadletter.Store
+	expiry      expiry
+	isOnlyShard bool
+}
+
+// session delivers the records of one shard, from its cursor on, until a stop, a discard or a panic. It connects the
+// parts of the shard's policy, and gives each a turn in every step. No part knows the session.
 type session struct {
-	*loop
-	window
-	shard     *shardWorker
-	batches   chan func()
-	lanes     []*lane
-	byStream  map[stream]*lane
-	jobs      jobs
-	lookahead lookahead
-	keys      keyHold
-	scan      *keyScan // nil until one is needed
-	err       error    // the error that stopped the feed
+	config  sessionConfig
+	loop    *send.Loop
+	batches chan func() // each admits a batch
+	readErr error       // the error that has stopped the batcher
+
+	pending    *pending
+	writer     *letterWriter
+	bypass     *bypass
+	keySpiller *keySpiller
+	scanner    *keyScanner
+	prober     *prober
+	dispatcher *dispatcher
+	status     *statusReporter
 }
 
-// lane is the records of one stream in the shard. It fails, waits and keeps its order apart from the others.
-type lane struct {
-	pace.Lane
-	stream
-	classifier  blame.Classifier
-	backoff     pace.Backoff
-	probe       probe
-	trouble     Trouble
-	lastFailure sinks.Outcome
+// runSession returns nil after a stop or an interrupt.
+func runSession(ctx context.Context, c sessionConfig, w send.Worker) error {
+	loop := send.NewLoop(ctx, c.sender, w)
+	defer loop.Close()
+	readCtx, stopReading := context.WithCancel(ctx)
+	defer stopReading()
 
-	pieces      int          // in the window
-	calls       int          // in flight
-	lastCall    time.Time    // when the last one started
-	horizon     wab.Position // the end of the newest accepted record
-	suspectLast bool         // the last call was for suspects
-	mistakes    int          // those of parking that the classifier has been told of
-
-	stalled    bool      // it waits for reasons of its own; see bypass.go
-	passedAt   time.Time // since when other lanes have gone past it
-	deferredAt time.Time // when its records were last deferred
-	deferring  int       // pieces on their way to the dead-letter store, out of the way of those lanes
+	batcher, checkpoint := c.log.Open(c.sender.Turns.Join())
+	s := newSession(c, loop, checkpoint)
+	loop.Go(func() { s.read(readCtx, batcher) })
+	loop.Run(send.Task{Step: s.step})
+	return s.readErr
 }
 
-func (s *session) laneOf(of stream) *lane {
-	if s.byStream[of] == nil {
-		letters := s.drain.dead.Stats()
-		s.byStream[of] = &lane{
-			Lane:       of.in(s.shard.number),
-			stream:     of,
-			classifier: blame.NewClassifier(of.rule, int(letters.Parked+letters.Requeued)),
-		}
-		s.lanes = append(s.lanes, s.byStream[of])
+// newSession builds the parts from the bottom up. Each gets only parts that were built before it.
+func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session {
+	router, pacer := c.sender.Router, c.sender.Pacer
+	waitingLetters := func() int {
+		st := c.store.Stats()
+		return int(st.Parked + st.Requeued)
 	}
-	return s.byStream[of]
+	s := &session{config: c, loop: loop, batches: make(chan func())}
+	s.pending = &pending{
+		tracker: window.NewTracker(at),
+		keys:    window.NewKeys(c.log.Number()),
+		outbox:  newOutbox(),
+		lanes:   lane.NewSet(c.log.Number(), c.sender, waitingLetters),
+		router:  router,
+		retries: c.retries,
+		meter:   c.meter,
+		expiry:  c.expiry,
+	}
+	s.writer = &letterWriter{
+		pending: s.pending, loop: loop, store: c.store, retries: c.retries, meter: c.meter, waits: c.sender.Waits,
+	}
+	ahead := &lookahead{pending: s.pending, loop: loop, log: c.log, router: router}
+	s.bypass = &bypass{pending: s.pending, writer: s.writer, lookahead: ahead, sender: c.sender, retries: c.retries}
+	s.keySpiller = &keySpiller{
+		pending: s.pending, writer: s.writer, retries: c.retries, batch: router.Batch, turns: c.sender.Turns,
+	}
+	s.scanner = &keyScanner{pending: s.pending, loop: loop, log: c.log, router: router, retries: c.retries}
+	calls := &attempts{
+		pending: s.pending, writer: s.writer, loop: loop, pacer: pacer, retries: c.retries, meter: c.meter,
+	}
+	s.prober = &prober{pending: s.pending, attempts: calls, scanner: s.scanner, loop: loop, log: c.log, router: router}
+	s.dispatcher = &dispatcher{
+		pending: s.pending, attempts: calls, loop: loop, plan: router.Plan, retries: c.retries,
+		isOnlyShard: c.isOnlyShard,
+	}
+	s.status = &statusReporter{
+		pending: s.pending, writer: s.writer, keySpiller: s.keySpiller, loop: loop, pacer: pacer, retries: c.retries,
+		meter: c.meter,
+	}
+	return s
 }
 
-// runSession runs one session.
-func (w *shardWorker) runSession(ctx context.Context) error {
-	s := &session{loop: newLoop(ctx, w.worker), shard: w, batches: make(chan func()), byStream: map[stream]*lane{}}
-	s.keys.blocked = map[order.ID]*lane{}
-	feedCtx, stopFeed := context.WithCancel(ctx)
-	defer func() {
-		stopFeed()
-		s.close()
-		for _, r := range s.shard.settingAside {
-			r.result <- ErrNotInTheWay
-		}
-		w.settingAside = nil
-	}()
-	var f *shardFeed
-	f, s.at, s.finished = w.origin.open()
-	s.read = s.at
-	f.turn = w.drain.turns.Join()
-	s.wg.Go(func() { s.runFeed(feedCtx, f) })
-	s.run()
-	return s.err
-}
-
-func (s *session) run() {
-	for {
-		now := time.Now()
-		next := s.step(now)
-		if s.continueStop(now) || s.feedHasEnded() {
-			return
-		}
-		in := inputs{1: s.shard.asides}
-		if s.canAdmit() {
-			in[0] = s.batches
-		}
-		if !s.stopping.Load() {
-			in[2] = s.shard.discards
-		}
-		if event := s.await(in, next); event != nil {
-			s.handle(event)
-		}
-		if s.shard.discarding != nil && !s.stopping.Load() {
-			s.stop(0)
-		}
+// read passes batches to the loop. It runs on its own goroutine.
+func (s *session) read(ctx context.Context, batcher *source.Batcher) {
+	err := batcher.Run(ctx, source.Consumer{
+		Batch: func(b source.Batch) {
+			select {
+			case s.batches <- func() { s.pending.admit(b) }:
+			case <-ctx.Done():
+			}
+		},
+		Failed:   s.config.meter.Failed,
+		Panicked: func(value any) error { return s.config.meter.Panicked(false, value) },
+	})
+	if err != nil {
+		s.loop.Post(func() { s.readErr = err })
 	}
 }
 
-// feedHasEnded reports whether the session should end because it gets no more records.
-func (s *session) feedHasEnded() bool {
-	if s.err == nil || !s.quiet() {
+// step starts every call and job that is ready. Each part returns when it needs its next step, or the zero time.
+func (s *session) step(now time.Time) send.Next {
+	commands := s.config.commands
+	s.confirm() // the cursor has the boundary of a batch before the batch is sent
+	commands.step(s.pending.outbox, s.pending.lanes, now)
+	var nextStep, nextAttempt time.Time
+	if s.loop.MaySend() {
+		nextStep, nextAttempt = s.deliver(now)
+	}
+	s.saveCursor()
+	nextWrite := s.writer.step(now)
+	s.confirm() // records may have expired
+	s.status.publish(nextAttempt, s.readErr, now)
+
+	next := send.Next{
+		At:         wait.Earliest(nextStep, nextAttempt, nextWrite),
+		Commands:   commands.requests,
+		Interrupts: commands.interrupts,
+		Done:       s.readingHasEnded(),
+	}
+	if !s.loop.Stopping() && s.pending.canAdmit() {
+		next.Input = s.batches
+	}
+	return next
+}
+
+// deliver first makes way, then sends probes, and then the records that are ready.
+func (s *session) deliver(now time.Time) (nextStep, nextAttempt time.Time) {
+	nextStep = wait.Earliest(
+		s.writer.resendOverflow(now),
+		s.bypass.step(now),
+		s.keySpiller.step(now),
+		s.scanner.step(now),
+		s.prober.step(now),
+	)
+	stuckBefore := s.pending.keys.StuckKeys()
+	nextAttempt = s.dispatcher.step(now)
+	if s.pending.keys.StuckKeys() > stuckBefore { // the keySpiller has not seen these
+		nextStep = now
+	}
+	return nextStep, nextAttempt
+}
+
+// confirm moves the cursor past the acknowledged records.
+func (s *session) confirm() {
+	tracker := s.pending.tracker
+	progress, changed := tracker.Commit()
+	if !changed {
+		return
+	}
+	// With keys, a restart forms new batches: a merged batch can have any number of blocked records.
+	if !s.config.sender.Router.Plan.Keyed() {
+		progress.Boundaries = tracker.Boundaries()
+	}
+	s.config.log.Confirm(progress.Checkpoint)
+	s.config.meter.update(func(st *ShardStats) {
+		st.Batches += progress.Batches
+		st.Skipped += progress.Skipped
+		st.Confirmed = progress.Cursor
+		st.Read = tracker.Read()
+	})
+}
+
+// saveCursor makes the last confirm durable if that must not wait.
+func (s *session) saveCursor() {
+	if done, ok := s.pending.tracker.BeginSave(); ok {
+		// The log reports an error, and delivery goes on.
+		s.loop.Background(s.config.log.SaveCursor, func(error) { done() })
+	}
+}
+
+// readingHasEnded reports whether the session should end because it gets no more records.
+func (s *session) readingHasEnded() bool {
+	if s.readErr == nil || !s.loop.Status().Quiet() {
 		return false
 	}
-	return len(s.pieces) == 0 || errors.Is(s.err, errPanicked)
-}
-
-// step starts every call and job that is ready. It returns when to call it again, or the zero time to
-// wait for the next event.
-func (s *session) step(now time.Time) (next time.Time) {
-	s.confirm() // the end of a batch is a mark before the batch is sent
-	s.shard.settingAside = slices.DeleteFunc(s.shard.settingAside, func(r *asideRequest) bool { return s.setAside(r, now) })
-	if s.shard.retryNow.Swap(false) {
-		for _, l := range s.lanes {
-			l.backoff.Hurry(now)
-		}
-	}
-	var attempt time.Time
-	if s.maySend() {
-		next = earliest(s.retryOverflow(now), s.bypassStalled(now), s.tendBlockedKeys(now), s.scanKeys(now),
-			s.sendProbes(now))
-		blocked := len(s.keys.blocked)
-		attempt = s.sendReady(now)
-		if len(s.keys.blocked) > blocked {
-			next = now
-		}
-	}
-	next = earliest(next, attempt, s.startJobs(now))
-	s.confirm() // records may have expired
-	s.publish(attempt)
-	return next
+	return s.pending.outbox.empty() || errors.Is(s.readErr, errPanicked)
 }

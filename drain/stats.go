@@ -1,7 +1,6 @@
 package drain
 
 import (
-	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/internal/histogram"
@@ -88,13 +87,6 @@ type ShardStats struct {
 	LatencySum time.Duration
 }
 
-// newLatency returns an empty histogram for append-to-delivery latency.
-func newLatency() *histogram.Histogram {
-	return histogram.New(time.Millisecond, 5*time.Millisecond, 10*time.Millisecond, 25*time.Millisecond,
-		50*time.Millisecond, 100*time.Millisecond, 250*time.Millisecond, 500*time.Millisecond, time.Second,
-		5*time.Second, 30*time.Second, 5*time.Minute, time.Hour, 24*time.Hour)
-}
-
 // State is the delivery state of a shard.
 type State uint8
 
@@ -135,51 +127,4 @@ func (s State) String() string {
 		return "paused"
 	}
 	return "failed"
-}
-
-// maxErrorBytes bounds LastError.
-const maxErrorBytes = 512
-
-// meter holds a worker's published stats. It is safe for concurrent use.
-type meter struct {
-	mu      sync.Mutex
-	stats   ShardStats
-	latency *histogram.Histogram
-}
-
-// update calls f with the lock held.
-func (m *meter) update(f func(s *ShardStats)) {
-	m.mu.Lock()
-	f(&m.stats)
-	m.mu.Unlock()
-}
-
-// recordError counts a failure and sets LastError and LastCause.
-func (m *meter) recordError(text, cause string, now time.Time) {
-	text, cause = text[:min(len(text), maxErrorBytes)], cause[:min(len(cause), maxErrorBytes)]
-	m.update(func(s *ShardStats) { s.LastError, s.LastCause, s.LastErrorAt = text, cause, now; s.Failures++ })
-}
-
-// delivered counts records as delivered at now.
-func (m *meter) delivered(records []record.Record, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.stats.Delivered += uint64(len(records))
-	for len(records) > 0 { // records of one group share an append time
-		at, n := records[0].Appended, 1
-		for n < len(records) && records[n].Appended == at {
-			n++
-		}
-		m.latency.Add(max(now.Sub(at), 0), uint64(n))
-		records = records[n:]
-	}
-}
-
-func (m *meter) snapshot() ShardStats {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := m.stats
-	s.Latency = m.latency.Times()
-	s.LatencySum = s.Latency.Sum
-	return s
 }

@@ -1,7 +1,5 @@
 package drain
 
-import "github.com/weir-agent/weir/drain/internal/blame"
-
 // Trouble says why a shard's requests fail, as far as it can tell. The values are the names used in
 // status output.
 type Trouble string
@@ -25,22 +23,3 @@ const (
 	// Flaky means that requests fail at random, and succeed when they are repeated.
 	Flaky Trouble = "flaky"
 )
-
-// troubleOf names a failure that is put down to cause.
-func troubleOf(f failure, cause blame.Cause) Trouble {
-	switch {
-	case cause == blame.Records:
-		return BadRecords
-	case f.Class == blame.Throttled:
-		return Throttled
-	case cause == blame.Chance:
-		return Flaky
-	case f.Class == blame.Denied:
-		return Denied
-	case f.unsent:
-		return Unreachable
-	case f.Class.Objects():
-		return RejectsAll
-	}
-	return Outage
-}

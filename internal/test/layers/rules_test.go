@@ -60,6 +60,26 @@ var rules = []rule{
 		reason: "the drain applies one policy to every source and sink",
 	},
 	{
+		from: "drain/internal", not: "drain", except: "drain/internal drain/deadletter",
+		reason: "no part of the drain sees the Drain, its options or its statistics",
+	},
+	{
+		from: drainParts("retry lane window send source"), not: drainParts("retry lane window"),
+		reason: "only the drain connects the parts that own the state of records",
+	},
+	{
+		from: drainParts("send source route"), not: drainParts("send source") + " drain/deadletter",
+		reason: "reading and sending share only the routing, and know no dead letters",
+	},
+	{
+		from: drainParts("window"), not: drainParts("send") + " drain/deadletter sinks",
+		reason: "the window is bookkeeping without I/O",
+	},
+	{
+		from: drainParts("pace blame schedule wait turn"), not: "drain sinks wab",
+		reason: "the drain's decisions and waits can each be read and tested alone",
+	},
+	{
 		from: "sinks", not: "ingest sources drain wab", except: "wab/record wab/vfs",
 		reason: "a sink classifies a response; only the drain retries, parks and confirms",
 	},
@@ -87,6 +107,11 @@ var rules = []rule{
 		from: "*", exceptFrom: "cmd/weir-bench cmd/weir/internal/demo", not: testSupport,
 		reason: "no released program contains a test harness",
 	},
+}
+
+// drainParts returns the directories of packages in drain/internal.
+func drainParts(names string) string {
+	return "drain/internal/" + strings.ReplaceAll(names, " ", " drain/internal/")
 }
 
 // within reports whether pkg is at or below one of the directories.
@@ -149,6 +174,10 @@ func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 		"wab/segfile":              "drain",
 		"sources/httpsource":       "sinks",
 		"drain/internal/pace":      "sinks/kafkasink",
+		"drain/internal/retry":     "drain",
+		"drain/internal/lane":      "drain/internal/retry",
+		"drain/internal/route":     "drain/internal/source",
+		"drain/internal/window":    "drain/internal/send",
 		"sinks/pgsink":             "drain/deadletter",
 		"weida/broker":             "wab",
 		"weida/zmq":                "internal/event",

@@ -1,0 +1,90 @@
+package drain
+
+import (
+	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/internal/storage/tally"
+)
+
+// attempts starts the calls of a shard, and applies their results. It has no state of its own.
+type attempts struct {
+	pending *pending
+	writer  *letterWriter
+	loop    *send.Loop
+	pacer   *send.Pacer
+	retries *retry.Queue
+	meter   *meter
+}
+
+// start starts one attempt at p.
+func (a *attempts) start(p *subBatch, permit *pace.Permit, finish func(*subBatch, send.Result) pace.Failure) {
+	batch := p.beginAttempt()
+	if hasFailed := !p.history.Since.IsZero(); hasFailed {
+		a.meter.update(func(st *ShardStats) { st.Retried += uint64(p.Len()) })
+	}
+	p.lane.CallStarted(permit, p.history)
+	a.loop.Call(permit, batch, p.lane.Rule(), func(v send.Result) pace.Failure {
+		p.lane.CallEnded(permit)
+		return finish(p, v)
+	})
+}
+
+// finish applies the result of a call other than a probe: it replaces p with the work that remains.
+func (a *attempts) finish(p *subBatch, v send.Result) (forPace pace.Failure) {
+	if v.Delivered == 0 && p.overflowed { // its fate was decided before
+		a.writer.returnToOverflow(p, v)
+		return pace.None
+	}
+	if v.Delivered > 0 {
+		a.accepted(p, v, a.pending.outbox.oldestOf(p.lane).history.Suspect)
+	}
+	if len(v.Failures) == 0 && len(v.Untried) == 0 {
+		if size, both := p.halfAccepted(); both {
+			a.pacer.Fits(size, v.Ended)
+		}
+	}
+	left := []*subBatch{p.part(p.Pick(v.Untried))}
+	if len(v.Isolated) > 0 {
+		left = append(left, p.toStore(v.Isolated, v, false))
+		forPace = pace.BadRecord
+	}
+	for _, f := range v.Failures {
+		parts, kind := a.failed(p, f, v)
+		left = append(left, parts...)
+		forPace = max(forPace, kind)
+	}
+	a.pending.outbox.replace(p, left...)
+	return forPace
+}
+
+// accepted acknowledges the records of p that were delivered. passing is as in lane.Lane.Accepted.
+func (a *attempts) accepted(p *subBatch, v send.Result, passing bool) {
+	delivered := p.Filter(v.IsDelivered)
+	a.pending.ack(tally.Accepted, p.lane, delivered)
+	a.meter.Delivered(delivered.Records, v.Ended)
+
+	findings := p.lane.Accepted(v, p.history, delivered.Extent().To, passing)
+	if findings.OutageEnded { // it may have been the outage of all lanes
+		a.pending.lanes.Hurry(v.Ended)
+	}
+	a.retries.Accepted(p.lane.ID(), v, p.history.WasRejected(), findings.Flaky)
+}
+
+// failed returns the sub-batches that replace the records of f, and what f means for the pace.
+func (a *attempts) failed(sent *subBatch, f send.Failure, v send.Result) ([]*subBatch, pace.Failure) {
+	p := sent.failedPart(f, v)
+	request := lane.Request{Sent: sent.List, History: p.history, Mistakes: a.retries.Mistakes(p.lane.ID())}
+	verdict, forPace := p.lane.Failed(request, f, v)
+	p.history = verdict.History
+	switch verdict.Fate {
+	case blame.Bisect:
+		return p.bisect(p.Len() == sent.Len()), forPace
+	case blame.Park:
+		parked := sent.toStore(f.Records[:verdict.Parked], v, true)
+		return []*subBatch{parked, p.part(p.Slice(verdict.Parked, p.Len()))}, forPace
+	}
+	return []*subBatch{p}, forPace
+}

@@ -1,0 +1,191 @@
+package drain
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/storage/tally"
+)
+
+// storeFullRetryDelay is the delay between attempts to add to a full dead-letter store.
+const storeFullRetryDelay = time.Second
+
+// letterOverhead is more than the store charges for a letter besides its payload.
+const letterOverhead = 2 << 10
+
+// letterWriter takes the sub-batches in the stages storing and overflow to the dead-letter store. All sub-batches in
+// one stage share a job.
+type letterWriter struct {
+	pending *pending
+	loop    *send.Loop
+	store   *deadletter.Store
+	retries *retry.Queue
+	meter   *meter
+	waits   pace.Waits
+
+	ofStoring  writeJob
+	ofOverflow writeJob
+	failures   int       // of ofStoring, in a row
+	resendAt   time.Time // when the endpoint is next asked for a record in overflow
+}
+
+// writeJob is the state of the I/O for one stage.
+type writeJob struct {
+	running bool
+	due     time.Time
+}
+
+// ask reports whether the job should start for those sub-batches. If not, it returns when to ask again.
+func (j *writeJob) ask(waiting []*subBatch, now time.Time) (again time.Time, ok bool) {
+	if j.running || len(waiting) == 0 {
+		return time.Time{}, false
+	}
+	return j.due, !j.due.After(now)
+}
+
+// step starts the jobs that are due.
+func (w *letterWriter) step(now time.Time) time.Time {
+	return wait.Earliest(w.writeStoring(now), w.writeOverflow(now))
+}
+
+// writeStoring writes all letters with one sync.
+func (w *letterWriter) writeStoring(now time.Time) time.Time {
+	all := w.pending.outbox.inStage(storing)
+	if again, ok := w.ofStoring.ask(all, now); !ok {
+		return again
+	}
+	w.ofStoring.running = true
+	w.loop.Background(func() error { return w.write(all...) }, func(err error) {
+		w.ofStoring.running = false
+		if err != nil {
+			w.writeFailed(all, err, time.Now())
+			return
+		}
+		w.failures = 0
+		w.stored(all, time.Now())
+	})
+	return time.Time{}
+}
+
+func (w *letterWriter) writeFailed(all []*subBatch, err error, now time.Time) {
+	w.meter.Failed(err)
+	if !errors.Is(err, deadletter.ErrFull) {
+		w.failures++
+		w.ofStoring.due = now.Add(w.waits.After(w.failures))
+		return
+	}
+	for _, p := range all {
+		w.pending.outbox.replace(p, p.toOverflow()...)
+	}
+	w.failures = 0
+	w.ofOverflow.due = now
+}
+
+// writeOverflow writes the letters one by one, to learn which of them fit.
+func (w *letterWriter) writeOverflow(now time.Time) time.Time {
+	all := w.pending.outbox.inStage(overflow)
+	if again, ok := w.ofOverflow.ask(all, now); !ok {
+		return again
+	}
+	for _, p := range all {
+		if w.pending.expire(p, now) {
+			return now
+		}
+	}
+	written := 0
+	w.ofOverflow.running = true
+	w.loop.Background(func() error {
+		for _, p := range all {
+			if err := w.write(p); err != nil {
+				return err
+			}
+			written++
+		}
+		return nil
+	}, func(err error) {
+		w.ofOverflow.running = false
+		w.stored(all[:written], time.Now())
+		if err != nil {
+			w.meter.Failed(err)
+			w.ofOverflow.due = time.Now().Add(storeFullRetryDelay)
+		}
+	})
+	return time.Time{}
+}
+
+// write durably stores the letters of sub-batches. It runs in the background, while the loop leaves them alone.
+func (w *letterWriter) write(all ...*subBatch) error {
+	var letters []deadletter.Letter
+	for _, p := range all {
+		letters = append(letters, p.letters...)
+	}
+	st := w.store.Stats()
+	for i := range letters {
+		st.Bytes += int64(len(letters[i].Payload)) + letterOverhead
+	}
+	if len(letters) > 1 && st.Bytes > st.MaxBytes { // Add would not say which of them it has stored
+		return fmt.Errorf("%w: the limit is %d bytes: requeue or drop letters, or raise the limit", deadletter.ErrFull,
+			st.MaxBytes)
+	}
+	return w.store.Add(w.loop.Context(), letters...)
+}
+
+// stored acknowledges sub-batches whose letters are in the store.
+func (w *letterWriter) stored(all []*subBatch, now time.Time) {
+	for _, p := range all {
+		w.retries.Add(p.lane.Stream(), p.letters, p.Keys, now) // first, or ack would unblock their keys
+		if p.spilling() {
+			w.pending.tracker.SaveSoon() // until then, a crash leaves them in both the log and the store
+		}
+		w.pending.ack(tally.Passed, p.lane, p.List)
+		w.meter.countFinal(p.letters...)
+		w.meter.DeadLettered(p.letters)
+		w.pending.outbox.replace(p)
+	}
+}
+
+// isFailing reports whether the last write failed although the store had room.
+func (w *letterWriter) isFailing() bool { return w.failures > 0 }
+
+// roomToSpill returns how many bytes of the store spilled records may still take. The rest is for bad records.
+func (w *letterWriter) roomToSpill() int64 {
+	st := w.store.Stats()
+	return st.MaxBytes/4*3 - st.Bytes
+}
+
+// resendOverflow makes one of the parked records ready that do not fit into the store, in case the endpoint was
+// repaired. They take turns: one in each longest backoff, or one after the other while they are accepted.
+func (w *letterWriter) resendOverflow(now time.Time) time.Time {
+	var oldest *subBatch
+	for _, p := range w.pending.outbox.all {
+		if isBeingResent := p.overflowed && p.stage != overflow; isBeingResent {
+			return time.Time{}
+		}
+		isCandidate := p.stage == overflow && p.letters[0].Parked
+		if isCandidate && (oldest == nil || p.failedAt.Before(oldest.failedAt)) {
+			oldest = p
+		}
+	}
+	switch {
+	case oldest == nil || w.ofOverflow.running:
+		return time.Time{}
+	case now.Before(w.resendAt):
+		return w.resendAt
+	}
+	oldest.moveTo(ready)
+	return time.Time{}
+}
+
+// returnToOverflow handles a failure of the sub-batch that resendOverflow has made ready.
+func (w *letterWriter) returnToOverflow(p *subBatch, v send.Result) {
+	p.moveTo(overflow)
+	p.failedAt = v.Ended
+	took := v.Ended.Sub(v.Permit.Started)
+	w.resendAt = v.Ended.Add(max(w.waits.Most, 10*took, v.RetryAfter)) // a small share of the time
+}

@@ -1,0 +1,236 @@
+package drain
+
+import (
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// maxErrorBytes bounds LastError.
+const maxErrorBytes = 512
+
+// errPanicked is returned by a loop that panicked.
+var errPanicked = errors.New("drain: the loop panicked")
+
+// meter keeps a worker's statistics, and notifies the Observer. Its exported methods implement send.Reporter and
+// retry.Reporter. It is safe for concurrent use.
+type meter struct {
+	shard    int
+	observer Observer
+
+	mu      sync.Mutex
+	stats   ShardStats
+	latency *histogram.Histogram
+}
+
+func newMeter(shard int, observer Observer) *meter {
+	return &meter{shard: shard, observer: observer, stats: ShardStats{Shard: shard}, latency: newLatency()}
+}
+
+// newLatency returns an empty histogram for append-to-delivery latency.
+func newLatency() *histogram.Histogram {
+	return histogram.New(time.Millisecond, 5*time.Millisecond, 10*time.Millisecond, 25*time.Millisecond,
+		50*time.Millisecond, 100*time.Millisecond, 250*time.Millisecond, 500*time.Millisecond, time.Second,
+		5*time.Second, 30*time.Second, 5*time.Minute, time.Hour, 24*time.Hour)
+}
+
+// update calls f with the lock held.
+func (m *meter) update(f func(s *ShardStats)) {
+	m.mu.Lock()
+	f(&m.stats)
+	m.mu.Unlock()
+}
+
+func (m *meter) snapshot() ShardStats {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.stats
+	s.Latency = m.latency.Times()
+	s.LatencySum = s.Latency.Sum
+	return s
+}
+
+// Delivered counts records as delivered at now.
+func (m *meter) Delivered(records []record.Record, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stats.Delivered += uint64(len(records))
+	for len(records) > 0 { // records of one group share an append time
+		at, n := records[0].Appended, 1
+		for n < len(records) && records[n].Appended == at {
+			n++
+		}
+		m.latency.Add(max(now.Sub(at), 0), uint64(n))
+		records = records[n:]
+	}
+}
+
+// DeadLettered counts and reports letters that were stored. They are all parked, or all final.
+func (m *meter) DeadLettered(letters []deadletter.Letter) {
+	if len(letters) == 0 {
+		return
+	}
+	parked := letters[0].Parked
+	m.update(func(st *ShardStats) {
+		st.DeadLettered += uint64(len(letters))
+		if parked {
+			st.Parked += uint64(len(letters))
+		}
+	})
+	notify := m.observer.DeadLettered
+	if parked && m.observer.Parked != nil {
+		notify = m.observer.Parked
+	}
+	if notify != nil {
+		notify(m.shard, len(letters), letters[0].Reason)
+	}
+}
+
+// countFinal counts the final ones among letters of this shard, whichever worker has stored them.
+func (m *meter) countFinal(letters ...deadletter.Letter) {
+	m.update(func(st *ShardStats) {
+		for i := range letters {
+			if !letters[i].Parked {
+				st.Final++
+			}
+		}
+	})
+}
+
+func (m *meter) CallStarted() { m.update(func(st *ShardStats) { st.Attempts++ }) }
+
+func (m *meter) CallAbandoned() { m.update(func(st *ShardStats) { st.Timeouts++ }) }
+
+func (m *meter) InvalidOutcomes() { m.update(func(st *ShardStats) { st.BadOutcomes++ }) }
+
+// CallEnded tells the operator what went wrong in a call.
+func (m *meter) CallEnded(v send.Result) {
+	if v.Worst.Verdict != sinks.Invalid {
+		m.recordError(v.Worst.Verdict.String()+": "+v.Worst.Reason, cause(v.Worst), v.Ended)
+	}
+	if v.Discarded == 0 {
+		if notify := m.observer.Warned; notify != nil && v.Warning != "" {
+			notify(m.shard, v.Warning)
+		}
+		return
+	}
+	m.update(func(st *ShardStats) { st.ItemsDiscarded += uint64(v.Discarded) })
+	if notify := m.observer.ItemsDiscarded; notify != nil {
+		notify(m.shard, v.Discarded, v.WhyDiscarded)
+	}
+}
+
+// cause describes a failure without the endpoint's response text, which may quote a record.
+func cause(o sinks.Outcome) string {
+	switch {
+	case o.Unsent:
+		return o.Reason
+	case o.Status > 0:
+		return fmt.Sprintf("the endpoint returned %d", o.Status)
+	}
+	return "the endpoint did not accept it (" + o.Verdict.String() + ")"
+}
+
+// Failed counts an error that quotes no record.
+func (m *meter) Failed(err error) { m.recordError(err.Error(), err.Error(), time.Now()) }
+
+func (m *meter) recordError(text, cause string, now time.Time) {
+	m.update(func(st *ShardStats) {
+		st.Failures++
+		st.LastError = text[:min(len(text), maxErrorBytes)]
+		st.LastCause = cause[:min(len(cause), maxErrorBytes)]
+		st.LastErrorAt = now
+	})
+}
+
+// Panicked counts and reports a panic, and returns it as an error.
+func (m *meter) Panicked(inSink bool, value any) error {
+	stack := debug.Stack()
+	m.update(func(s *ShardStats) {
+		if inSink {
+			s.SinkPanics++
+		} else {
+			s.LoopPanics++
+		}
+	})
+	if f := m.observer.Panicked; f != nil {
+		f(m.shard, inSink, value, stack)
+	}
+	err := fmt.Errorf("%w: %v", errPanicked, value)
+	m.Failed(err)
+	return err
+}
+
+// setState sets the state and notifies the observer if it changed.
+func (m *meter) setState(to State, why string) {
+	changed := false
+	m.update(func(s *ShardStats) {
+		changed = s.State != to
+		s.State = to
+	})
+	if f := m.observer.Changed; f != nil && changed {
+		f(m.shard, to, why)
+	}
+}
+
+// publishState sets the worker's state to that of its records, unless the loop itself cannot send.
+func (m *meter) publishState(state State, loop send.Status) {
+	var why string
+	if loop.Paused {
+		state = Paused
+	}
+	m.update(func(st *ShardStats) {
+		st.Hung = loop.Abandoned
+		if state > Delivering {
+			why = st.LastError
+		}
+	})
+	if loop.Hung {
+		state = Failed
+		why = fmt.Sprintf("%d sink calls are hung", loop.Abandoned)
+	}
+	m.setState(state, why)
+}
+
+// Stepped publishes the state of the retry queue.
+func (m *meter) Stepped(status retry.Status) {
+	state, trouble := describe(status.Health)
+	m.update(func(st *ShardStats) {
+		st.InFlight = status.Loop.Calls
+		st.InFlightRecords = status.Records
+		st.NextAttempt = status.NextAttempt
+		st.Trouble = trouble
+		st.Deferred = status.Spilled
+	})
+	m.publishState(state, status.Loop)
+}
+
+// loopEnded clears the statistics that describe a running loop.
+func (m *meter) loopEnded() {
+	m.update(func(st *ShardStats) {
+		st.InFlight = 0
+		st.InFlightRecords = 0
+		st.Hung = 0
+		st.NextAttempt = time.Time{}
+		st.Oldest = time.Time{}
+	})
+}
+
+// describe returns the exported names for the health of a lane.
+func describe(h send.Health) (State, Trouble) {
+	states := [...]State{send.Idle: Idle, send.Delivering: Delivering, send.Retrying: Retrying, send.Held: Held}
+	troubles := [...]Trouble{
+		send.NoTrouble: NoTrouble, send.Unreachable: Unreachable, send.Outage: Outage, send.Throttled: Throttled,
+		send.Denied: Denied, send.RejectsAll: RejectsAll, send.BadRecords: BadRecords, send.Flaky: Flaky,
+	}
+	return states[h.State], troubles[h.Trouble]
+}

@@ -1,0 +1,117 @@
+package drain
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/window"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/storage/tally"
+)
+
+// pending is the records of a shard that have been read and are not acknowledged. Each is either in a sub-batch of the
+// outbox, or blocked in keys. Its methods move records between the two, and acknowledge them.
+//
+// Just before a sub-batch is sent, its records that are not the first of their key are blocked. So the other parts
+// treat a lane with keys as unordered: they retry, bisect and park as usual.
+type pending struct {
+	tracker *window.Tracker
+	keys    *window.Keys
+	outbox  *outbox
+	lanes   *lane.Set
+
+	router  *route.Router
+	retries *retry.Queue
+	meter   *meter
+	expiry  expiry
+}
+
+// ack acknowledges records, and unblocks those that have waited for them. The caller replaces their sub-batch.
+func (w *pending) ack(kind tally.Kind, l *lane.Lane, records source.List) {
+	w.tracker.Ack(kind, records)
+	w.unblock(l, w.keys.Ack(records))
+}
+
+// dropAcked takes records that a probe has delivered out of the ready sub-batches.
+func (w *pending) dropAcked() {
+	for _, p := range w.outbox.inStage(ready) {
+		if rest := w.tracker.DropAcked(p.List); rest.Len() < p.Len() {
+			w.outbox.replace(p, p.part(rest))
+		}
+	}
+}
+
+// mustWait tells, for each record of a call, whether an earlier record with its key keeps it from being sent.
+func (w *pending) mustWait(l *lane.Lane, records source.List) []bool {
+	return w.keys.MustWait(records, l.Rule(), w.retries.KeysInStore(l.ID(), records.Keys))
+}
+
+// block blocks the records of p that must wait, if any of its first n must. It reports whether it has replaced p.
+func (w *pending) block(p *subBatch, n int) bool {
+	foundByScan := !w.tracker.HasRead(p.Start()) // it is the first of its key
+	if p.Keys == nil || foundByScan || !slices.Contains(w.mustWait(p.lane, p.Slice(0, n)), true) {
+		return false
+	}
+	rest := w.keys.Block(p.List, w.mustWait(p.lane, p.List), p.lane.Stream())
+	w.outbox.replace(p, p.part(rest))
+	return true
+}
+
+// unblock takes keys whose first record is blocked. It makes the records of those ready that wait for no letter.
+func (w *pending) unblock(l *lane.Lane, keys []order.ID) {
+	if len(keys) == 0 {
+		return
+	}
+	each := 1
+	if l.Rule().Call == order.Prefix {
+		each = max(w.router.Batch.Records/len(keys), 1)
+	}
+	records := w.keys.Unblock(keys, each, l.Stream(), w.retries.KeysInStore(l.ID(), keys))
+	for records.Len() > 0 {
+		n := records.Fitting(w.router.Batch)
+		w.outbox.add(&subBatch{List: records.Slice(0, n), batch: w.keys.Batch(), lane: l})
+		records = records.Slice(n, records.Len())
+	}
+}
+
+// followsSpilled reports whether a lane that keeps its order may have earlier records in the store.
+func (w *pending) followsSpilled(l *lane.Lane) bool {
+	if !w.router.HasStreams() || !l.Rule().Sequential() {
+		return false
+	}
+	return w.outbox.isSpilling(l) || w.retries.Blocks(l.ID())
+}
+
+// expire acknowledges and counts the records of p that are too old, and reports whether there were any. The others
+// return to the outbox as a ready sub-batch.
+func (w *pending) expire(p *subBatch, now time.Time) bool {
+	kept := w.expiry.keep(p.List, now)
+	if kept.Len() == p.Len() {
+		return false
+	}
+	var young tally.Ranges
+	young.Add(kept.Spans...)
+	w.ack(tally.Expired, p.lane, p.Without(young))
+	w.meter.update(func(st *ShardStats) { st.Expired += uint64(p.Len() - kept.Len()) })
+	w.outbox.replace(p, p.part(kept))
+	return true
+}
+
+// expiry applies Options.MaxAge.
+type expiry struct {
+	maxAge  time.Duration
+	started time.Time
+}
+
+// keep returns the records that have not expired.
+func (e expiry) keep(records source.List, now time.Time) source.List {
+	limit := now.Add(-e.maxAge)
+	if e.maxAge == 0 || !e.started.Before(limit) {
+		return records
+	}
+	return records.Filter(func(i int) bool { return !records.Records[i].Appended.Before(limit) })
+}

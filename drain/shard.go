@@ -1,0 +1,85 @@
+package drain
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// shardWorker runs the sessions of a shard, one after the other.
+type shardWorker struct {
+	worker
+	config sessionConfig
+}
+
+// run runs a session, and then the command that has ended it.
+func (w *shardWorker) run(ctx context.Context) error {
+	err := w.recovering(ctx, func(ctx context.Context) error { return runSession(ctx, w.config, w.Worker) })
+	w.config.commands.sessionEnded()
+	return err
+}
+
+// discard gives up the records before a position, and returns their number. No session may be running.
+func (w *shardWorker) discard(to wab.Position) (records uint64, err error) {
+	// They are counted before the cursor moves, so that no status shows an empty backlog without them.
+	err = w.config.log.Discard(to, func(discarded, skipped uint64) {
+		records = discarded
+		w.meter.update(func(st *ShardStats) {
+			st.Discarded += discarded
+			st.Skipped += skipped
+			st.Confirmed = to
+			st.Read = to
+		})
+	})
+	return records, err
+}
+
+// shardWorkers implements retry.Shards.
+type shardWorkers []*shardWorker
+
+func (all shardWorkers) Wake() {
+	for _, w := range all {
+		w.Waker.Wake()
+	}
+}
+
+func (all shardWorkers) Unacked() map[int]tally.Ranges {
+	unacked := map[int]tally.Ranges{}
+	for _, w := range all {
+		unacked[w.config.log.Number()] = w.config.log.Unacked()
+	}
+	return unacked
+}
+
+func (all shardWorkers) Redelivered(letters []record.Record, remove func() error) error {
+	if len(letters) == 0 || len(all) == 0 {
+		return remove()
+	}
+	return all[0].config.log.Redelivered(letters, remove)
+}
+
+// retryMeter is the meter of the retry queue. It also counts each final letter for its shard.
+type retryMeter struct {
+	*meter
+	shards shardWorkers
+}
+
+func (m retryMeter) DeadLettered(final []deadletter.Letter) {
+	for _, letter := range final {
+		m.meterOf(letter.Shard).countFinal(letter)
+	}
+	m.meter.DeadLettered(final)
+}
+
+// meterOf returns the meter of a shard, or the first one if the log has no such shard.
+func (m retryMeter) meterOf(shard int) *meter {
+	if len(m.shards) == 0 {
+		return m.meter
+	}
+	i := slices.IndexFunc(m.shards, func(w *shardWorker) bool { return w.config.log.Number() == shard })
+	return m.shards[max(i, 0)].meter
+}

@@ -1,0 +1,210 @@
+package drain
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/window"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// stage is where a sub-batch is on its way to being acknowledged. The package comment has the transitions.
+type stage uint8
+
+const (
+	ready stage = iota
+	sending
+	storing
+	overflow
+)
+
+// mayBecome is the table of transitions.
+func (from stage) mayBecome(to stage) bool {
+	switch to {
+	case sending:
+		return from == ready
+	case storing:
+		return from == ready || from == sending
+	case overflow:
+		return from == storing || from == sending
+	}
+	return true // a part of any sub-batch can be ready
+}
+
+// subBatch is the part of a batch that is sent in one call. A batch starts as one sub-batch for each lane.
+type subBatch struct {
+	source.List
+	batch *window.Batch // nil for a probe
+	lane  *lane.Lane
+	stage stage // only moveTo changes it
+
+	key          record.ID // batch key of the records; set by the first attempt
+	tries        int       // attempts at exactly these records
+	earlierTries int       // attempts at the sub-batches that it was cut from
+	history      blame.History
+	bisection    *bisection // shared with the other half, if it is one
+	outcome      sinks.Outcome
+	failedAt     time.Time // when it got outcome
+
+	letters    []deadletter.Letter // what to store
+	overflowed bool                // it did not fit into the store
+}
+
+// bisection follows the two halves of a request.
+type bisection struct {
+	larger   pace.Size
+	accepted int
+}
+
+// moveTo panics for a transition that the table lacks. The shard then restarts from its cursor, which loses nothing.
+func (p *subBatch) moveTo(to stage) {
+	if !p.stage.mayBecome(to) {
+		panic(fmt.Sprintf("drain: a sub-batch cannot move from stage %d to %d", p.stage, to))
+	}
+	p.stage = to
+}
+
+// unanswered reports whether the endpoint has yet to answer p for good.
+func (p *subBatch) unanswered() bool { return p.stage == ready || p.stage == sending }
+
+// fresh reports whether p waits to be sent, and nothing points at its records.
+func (p *subBatch) fresh() bool { return p.stage == ready && !p.history.Suspect }
+
+// spilling reports whether p is on its way to the store only to make way for other records.
+func (p *subBatch) spilling() bool { return p.stage == storing && retry.IsSpilled(&p.letters[0]) }
+
+// cut returns a sub-batch with some of p's records, in another stage. If that is all of them, it keeps the key.
+func (p *subBatch) cut(records source.List, to stage, letters []deadletter.Letter) *subBatch {
+	q := *p
+	q.List = records
+	q.letters = letters
+	q.moveTo(to)
+	if records.Len() != p.Len() {
+		q.key = record.ID{}
+		q.tries = 0
+		q.earlierTries = p.earlierTries + p.tries
+		q.bisection = nil
+		q.history = p.history.Part()
+	}
+	return &q
+}
+
+// part returns a ready sub-batch with some of p's records.
+func (p *subBatch) part(records source.List) *subBatch { return p.cut(records, ready, nil) }
+
+// split returns the first n records and the others, both ready.
+func (p *subBatch) split(n int) (head, tail *subBatch) {
+	return p.part(p.Slice(0, n)), p.part(p.Slice(n, p.Len()))
+}
+
+// bisect returns the halves of p. If p was a whole request, they may show what size the endpoint takes.
+func (p *subBatch) bisect(wholeRequest bool) []*subBatch {
+	head, tail := p.split((p.Len() + 1) / 2)
+	if wholeRequest {
+		larger := pace.Size{Records: head.Len(), Bytes: max(head.Size().Bytes, tail.Size().Bytes)}
+		head.bisection = &bisection{larger: larger}
+		tail.bisection = head.bisection
+	}
+	return []*subBatch{head, tail}
+}
+
+// halfAccepted notes that no record of p has failed. Once that holds for both halves, it returns the larger size.
+func (p *subBatch) halfAccepted() (fits pace.Size, both bool) {
+	if p.bisection == nil {
+		return pace.Size{}, false
+	}
+	p.bisection.accepted++
+	return p.bisection.larger, p.bisection.accepted == 2
+}
+
+// beginAttempt returns the batch for the sink.
+func (p *subBatch) beginAttempt() sinks.Batch {
+	p.moveTo(sending)
+	p.tries++
+	if p.key == (record.ID{}) {
+		p.key = record.BatchKey(p.Records)
+	}
+	return sinks.Batch{Shard: p.Shard, Records: p.Records, Key: p.key, Attempt: p.tries}
+}
+
+// failedPart returns a ready sub-batch with the records of f.
+func (p *subBatch) failedPart(f send.Failure, v send.Result) *subBatch {
+	q := p.part(p.Pick(f.Records))
+	q.outcome = v.Outcomes[f.Records[0]]
+	q.failedAt = v.Ended
+	if f.Class != blame.Throttled {
+		q.bisection = nil // the half fails too, so it was not the size
+	}
+	return q
+}
+
+// letter returns the final dead letter for record i, which got o.
+func (p *subBatch) letter(i int, o sinks.Outcome, now time.Time) deadletter.Letter {
+	return deadletter.Letter{
+		Record: p.Records[i], Shard: p.Shard, Reason: o.Reason, Status: o.Status, Attempts: p.earlierTries + p.tries,
+		Died: now,
+	}
+}
+
+// toStore returns a sub-batch that takes some records of p, whose call had the result v, to the dead-letter store.
+func (p *subBatch) toStore(indexes []int, v send.Result, parked bool) *subBatch {
+	letters := make([]deadletter.Letter, len(indexes))
+	for k, i := range indexes {
+		letters[k] = p.letter(i, v.Outcomes[i], v.Ended)
+		letters[k].Parked = parked
+	}
+	q := p.cut(p.Pick(indexes), storing, letters)
+	q.failedAt = v.Ended
+	return q
+}
+
+// toSpill returns a sub-batch that takes all of p to the store. Its letters have no attempts; see retry.IsSpilled.
+func (p *subBatch) toSpill(reason string, status int, now time.Time) *subBatch {
+	letters := make([]deadletter.Letter, p.Len())
+	for i, r := range p.Records {
+		letters[i] = deadletter.Letter{
+			Record: r, Shard: p.Shard, Reason: reason, Status: status, Died: now, Parked: true,
+		}
+	}
+	return p.cut(p.List, storing, letters)
+}
+
+// setAside returns a sub-batch that takes record i to the store, and one with the others, which start afresh.
+func (p *subBatch) setAside(i int, now time.Time) (aside, rest *subBatch) {
+	o := p.outcome
+	o.Reason = "set aside by the operator"
+	if !p.failedAt.IsZero() {
+		o.Reason += "; " + p.outcome.Reason
+	}
+	aside = p.cut(p.Slice(i, i+1), storing, []deadletter.Letter{p.letter(i, o, now)})
+	rest = p.part(p.Filter(func(k int) bool { return k != i }))
+	rest.history = blame.History{}
+	rest.failedAt = time.Time{}
+	return aside, rest
+}
+
+// toOverflow returns the sub-batches that replace p if the store is full. Its letters may wait for long, so each has
+// its own copy of the payload, which would otherwise pin those of its neighbors.
+func (p *subBatch) toOverflow() (all []*subBatch) {
+	if p.spilling() {
+		return []*subBatch{p.part(p.List)}
+	}
+	for i, l := range p.letters {
+		l.Payload = bytes.Clone(l.Payload)
+		one := p.Pick([]int{i})
+		one.Records = []record.Record{l.Record}
+		q := p.cut(one, overflow, []deadletter.Letter{l})
+		q.overflowed = true
+		all = append(all, q)
+	}
+	return all
+}
