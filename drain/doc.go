@@ -58,7 +58,7 @@
 //	from       to         when
 //	unread     ready      the window admits its batch, or a search finds it ahead
 //	ready      sending    its lane and the pace allow a call
-//	ready      blocked    it would be sent, but an earlier record of its key is undelivered
+//	ready      blocked    it would be sent, but its order key waits for an earlier record
 //	blocked    ready      it has become the first of its key
 //	blocked    storing    its key is stuck, and it is spilled
 //	ready      storing    its lane is stalled and it is spilled, or the operator sets it aside
@@ -74,6 +74,10 @@
 //	waiting    final      the sink names it as bad, or it keeps failing while others are accepted
 //	final      waiting    it is requeued
 //	ready      expired    it is older than Options.MaxAge; also from overflow
+//
+// A key is stuck while it waits for a letter. A lane is stalled while it backs off, is throttled, or follows spilled
+// records. Their records are spilled only once the endpoint has accepted a later record, so an outage spills none.
+// Drain.Discard ends the session, and moves the cursor past records in any of the shard's states.
 //
 // A probe is a copy. If the sink accepts it, the original is delivered, whether it was unread or ready. The shard
 // acknowledges a record when it becomes delivered, waiting, final or expired. A crash makes every record unread whose

@@ -1,5 +1,5 @@
 // Package lane has what a shard knows about one of its streams: whether its calls fail, who is at fault, and when it
-// may try again. Each lane fails and waits apart from the others. It has no I/O and no clock, and does not have the
+// may try again. Each lane backs off apart from the others. It has no I/O and no clock, and does not have the
 // records that wait.
 //
 // After a failure, the lane asks package blame for a verdict, and then decides when its next call starts:
@@ -7,13 +7,17 @@
 //	the verdict is                                     the next call starts
 //	bisect or park                                     at once
 //	retry, for bad records, and the retry budget pays  at once, unless they were throttled
-//	retry, for chance, and the retry budget pays       without a further pause
-//	retry, and somebody must repair the endpoint       after the hold interval
+//	retry, for chance, and the retry budget pays       when an earlier pause ends, if there is one
+//	retry, and the failure is lasting, like a denial   after pace.Waits.Hold
 //	retry otherwise                                    after an exponential backoff with jitter
 //
-// Failures that are put down to the endpoint also lead to probes, which skip that pause. A probe is a copy of one later
-// record, and tells an outage from a run of bad records. In a lane without order, the first probe follows the fourth
-// failure in a row, or the first denial. A lane with order first uses up its order.Patience.
+// Failures that are put down to the endpoint also lead to probes, which skip that pause. A probe is a copy of a single
+// record, and tells an outage from a run of bad records. The first is the oldest record that has not been tried alone,
+// which may be one of the failing request. Then come the newest record, and others from all over the backlog.
+//
+// The first probe follows the fourth failure in a row, or the first denial. A lane that keeps one order for all its
+// records first uses up its order.Patience. While a lane keeps failing, it also watches the end of the log, and
+// probes a record that arrives.
 //
 // # State
 //

@@ -2,12 +2,13 @@
 // are parked letters, which have failed, spilled letters, which only made way for others, and requeued letters.
 //
 // The shards store letters, and then Add them. One worker, Queue.Run, sends them. Package schedule says when a letter
-// is due and when it is final. A spilled or requeued letter is due at once. A parked letter is due once the endpoint
-// has accepted another request of its lane, or after a pause that grows.
+// is due and when it is final. A spilled or requeued letter is due at once, if it is the first of its key. A parked
+// letter is due once the endpoint has accepted another request of its lane, or after a pause that grows.
 //
 // The letters of one lane that are due share a call. The size of a call starts at one letter, doubles with each success
 // and halves with each failure, which isolates bad letters. A requeue starts with a whole batch. A Retry-After or a
-// timeout pauses all letters of the lane.
+// timeout pauses all letters of the lane. A Retry-After also pauses the shards, unless it is the same answer for
+// which the letter was set aside.
 //
 // # State
 //
