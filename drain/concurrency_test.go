@@ -65,7 +65,7 @@ func deliverTo(t *testing.T, e *farEndpoint, capacity int, backlog []string, opt
 }
 
 func TestRequestsInFlightFollowTheEndpoint(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	const ms = time.Millisecond
 	backlog := slices.Repeat([]string{"a record"}, 1500)
@@ -96,7 +96,7 @@ func TestRequestsInFlightFollowTheEndpoint(t *testing.T) {
 }
 
 func TestLargeBatchesInFlightStayWithinTheMemoryBound(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	t.Parallel()
 	const size = 1 << 20
 	e := &farEndpoint{distance: 200 * time.Millisecond}

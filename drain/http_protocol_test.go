@@ -18,7 +18,7 @@ import (
 // TestFaultsOverHTTP runs known faults of delivery against a real server and socket,
 // and checks the ledger after each.
 func TestFaultsOverHTTP(t *testing.T) {
-	testtier.Slow(t)
+	testtier.Extended(t)
 	for _, row := range []struct {
 		name   string
 		protos []protocol

@@ -316,7 +316,7 @@ func TestConsumerWaitsAtASegmentThatIsGone(t *testing.T) {
 // is a few such runs, which meet a full disk or end at any operation, among some with records.
 func TestIdleRunsHideNoLaterRecord(t *testing.T) {
 	names := []string{"one", "two"}
-	for seed := range uint64(testtier.Size(testtier.Fewer(60, 200), 1000)) {
+	for seed := range uint64(testtier.Size(60, 1000)) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			disk, led := vfstest.NewDisk(), newLedger()
