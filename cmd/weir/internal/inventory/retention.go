@@ -76,7 +76,9 @@ func RetentionLoss(data vfs.FS, w *config.WAB, period time.Duration, now time.Ti
 				toCreate--
 			}
 		}
-		disk.LogBytes += int64(max(toCreate, 0)) * disk.SegmentBytes
+		newBytes := int64(max(toCreate, 0)) * disk.SegmentBytes
+		disk.LogBytes += newBytes
+		disk.Free -= newBytes
 	}
 	slices.SortFunc(delivered, func(a, b deliveredSegment) int { return cmp.Compare(a.Last, b.Last) })
 	return selectDeleted(delivered, disk.RetainedBytes-disk.ForRetained(), period, now), unread

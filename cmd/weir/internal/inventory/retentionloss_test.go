@@ -77,6 +77,7 @@ func TestThePredictedLossIsWhatTheLogDeletes(t *testing.T) {
 		"":                         func(*wab.Options) {},
 		"older than wab.retention": func(o *wab.Options) { o.Retention = 31 * time.Minute },
 		"wab.max_bytes":            func(o *wab.Options) { o.MaxBytes = 600 << 10 },
+		"wab.min_free_bytes":       func(o *wab.Options) { o.MinFreeBytes, _, _ = o.FS.Space() },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			opts := retainingLog(t, 24*time.Hour)
