@@ -66,7 +66,8 @@ func TestWaitExitStatusAndLastLineAgree(t *testing.T) {
 			status := s.Stop()
 			log := s.Log.String()
 			last := log[strings.LastIndex(log, "stopped"):]
-			if (status == 0) != complete || !strings.Contains(last, c.left) {
+			wantZero := complete || name == "discarded" // a script may discard the rest in order to stop cleanly
+			if (status == 0) != wantZero || !strings.Contains(last, c.left) {
 				t.Errorf("exit status %d after %q, want %q", status, last, c.left)
 			}
 		})

@@ -1,12 +1,13 @@
 // Package completion is the one rule for whether delivery is complete. weir drain wait applies it to a status. The
-// daemon applies its strict form at shutdown, for the last log line and fail_if_undelivered.
+// daemon applies it at shutdown, for the last log line and fail_if_undelivered.
 //
-//	what is left                                 lenient   strict
-//	a backlog, or records that were not tried    Pending   Pending
-//	records that need a missing key              Pending   Pending
-//	parked records, unfinished lines             Complete  Pending
-//	dead letters, unreadable files or segments   Complete  Failed
-//	a loss that no operator has acknowledged     Complete  Failed
+//	what is left                                 lenient    at exit    strict
+//	a backlog, or records that were not tried    Pending    Pending    Pending
+//	records that need a missing key              Pending    Pending    Pending
+//	parked records, unfinished lines             Complete   Pending    Pending
+//	dead letters, unreadable files or segments   Complete   Failed     Failed
+//	a loss that no operator has acknowledged     Complete   Failed     Failed
+//	what an operator or an endpoint discarded    Complete   Complete   Failed
 package completion
 
 import (
@@ -65,6 +66,14 @@ func (r Rest) Strict() Verdict {
 		return Failed
 	}
 	return Complete
+}
+
+// AtExit is like Strict, except for deliberate discards. A script may discard a backlog in order to stop cleanly, and
+// an endpoint that drops items has accepted their records.
+func (r Rest) AtExit() Verdict {
+	r.ItemsDiscarded = 0
+	r.Losses = slices.DeleteFunc(slices.Clone(r.Losses), func(name string) bool { return name == "discarded" })
+	return r.Strict()
 }
 
 // AddQueue counts a dead-letter queue. The parked records of a removed sink are on their way to other sinks, which

@@ -137,7 +137,8 @@ func (c *Config) Declare(s *setting.Set) {
 		"files to their end, and deliver the backlog for at most this long. This adds to shutdown_timeout. 0: leave "+
 		"the backlog for the next start.").Reloads()
 	general.Bool("fail_if_undelivered", &c.FailIfUndelivered, "Exit with status 1 if records, dead letters or "+
-		"unread lines of tailed files are left at shutdown, or if a loss is not acknowledged.").Reloads()
+		"unread lines of tailed files are left at shutdown, or if a loss is not acknowledged. Records that "+
+		"an operator discarded do not count.").Reloads()
 	general.Text("hostname", &c.Hostname, "", "The host name that weir delivers with its records and pushed "+
 		"metrics. Empty: the name of the machine or pod.")
 

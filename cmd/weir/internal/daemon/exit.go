@@ -84,7 +84,7 @@ type remains struct {
 	lost uint64 // the records of Losses, as far as they are known
 }
 
-func (r remains) any() bool { return r.Strict() != completion.Complete }
+func (r remains) any() bool { return r.AtExit() != completion.Complete }
 
 func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
 
