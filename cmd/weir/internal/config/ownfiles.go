@@ -2,6 +2,7 @@ package config
 
 import (
 	"path/filepath"
+	"strings"
 
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
@@ -14,7 +15,8 @@ import (
 func (c *Config) OwnFiles() service.OwnFiles {
 	own := service.OwnFiles{DataDir: c.WAB.Dir, Locked: []string{c.Socket.Path, c.Admin.Socket}}
 	own.Patterns = append(service.LogPatterns(""), "routes.json", "routes.json.new*", "source-file.json*",
-		"source-weida-*", "sink-file-*", "other-sink", "history", "replay-*.resume")
+		"source-weida-*", "sink-file-"+strings.Repeat("[0-9a-f]", 16)+"*",
+		"other-sink", "history", "replay-*.resume")
 	for _, queue := range []string{"deadletter/", "deadletter.*/", "deadletter/dropped/", "deadletter.*/dropped/"} {
 		own.Patterns = append(own.Patterns, queue, queue+"LOCK", queue+"letters_*")
 	}

@@ -113,6 +113,7 @@ func Open(dir vfs.FS) (*History, error) {
 		}
 		h.versioned = true
 	}
+	isOurs := h.versioned || bytes.Count(b, []byte{0}) == len(b)
 	for i := range slots {
 		slot := b[int(i)*slotBytes : min(n, int(i+1)*slotBytes)]
 		if len(slot) < slotBytes {
@@ -125,7 +126,12 @@ func Open(dir vfs.FS) (*History, error) {
 				s[v] = math.Float32frombits(binary.LittleEndian.Uint32(slot[8+4*v:]))
 			}
 			h.put(at, s)
+			isOurs = true
 		}
+	}
+	if !isOurs { // the data directory may be shared, and the name is a common one
+		return h, errors.Join(fmt.Errorf("the file %s is damaged or belongs to another program, so it is left alone: "+
+			"move it out of the data directory", fileName), h.Close())
 	}
 	return h, nil
 }

@@ -37,3 +37,27 @@ func TestLaterVersionIsLeftAlone(t *testing.T) {
 		t.Errorf("got %v, want an error that names version 2, and an unchanged file", err)
 	}
 }
+
+func TestAnotherProgramsFileIsLeftAlone(t *testing.T) {
+	for content, isOurs := range map[string]bool{
+		"ls -l\n":                          false,
+		strings.Repeat("ls -l\n", 100_000): false,
+		"":                                 true,
+		strings.Repeat("\x00", 4096):       true, // what a power cut can leave
+	} {
+		disk := vfstest.NewDisk()
+		file, err := disk.Create(fileName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = file.WriteAt([]byte(content), 0)
+		h, opened := Open(disk)
+		if err := errors.Join(err, file.Close(), h.Add(time.Now(), Sample{1}), h.Close()); err != nil {
+			t.Fatal(err)
+		}
+		after, _ := disk.Bytes(fileName)
+		if changed := string(after) != content; changed != isOurs || (opened == nil) != isOurs {
+			t.Errorf("%.10q: changed: %v; Open returned %v", content, changed, opened)
+		}
+	}
+}
