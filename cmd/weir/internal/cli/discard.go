@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -32,6 +33,9 @@ func newDrainDiscard(s streams) *cobra.Command {
 		i := slices.IndexFunc(st.Sinks, func(k admin.SinkState) bool {
 			return k.Name == *sink || *sink == "" && len(st.Sinks) == 1
 		})
+		if i < 0 && *sink == "" {
+			return command.Usage(errors.New("--sink-name is required with several sinks: weir status lists them"))
+		}
 		if i < 0 {
 			return command.Usage(fmt.Errorf("--sink-name: %q is not one of the sinks that weir status lists", *sink))
 		}
