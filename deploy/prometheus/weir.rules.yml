@@ -62,13 +62,13 @@ groups:
           summary: "weir on {{ $labels.instance }} forgets producers or idempotency keys early"
           description: "A late resend is stored twice. Raise wab.max_writers, and restart weir."
       - alert: WeirSourceTurnsAway
-        expr: max without (condition) (max_over_time(weir_condition{condition=~"source_unrouted|source_busy|records_refused"}[5m])) > 0
+        expr: max without (condition) (max_over_time(weir_condition{condition=~"source_unrouted|source_unverified|source_busy|records_refused"}[5m])) > 0
         for: 30m
         labels:
           severity: warning
         annotations:
           summary: "weir on {{ $labels.instance }} keeps turning some requests away"
-          description: "No sink takes their path or signal, or weir is at a limit. Run weir status for the reason."
+          description: "No sink takes their path or signal, their signatures are wrong, or weir is at a limit. Run weir status for the reason."
       - alert: WeirFillsUp
         expr: max without (condition) (weir_condition{condition=~"nearly_full|log_full"}) > 0
         for: 5m

@@ -50,7 +50,7 @@ func TestEachSchemeSetsItsHeaders(t *testing.T) {
 		{strings.Repeat(paddedSecret+" ", 8), "", standard(slices.Repeat([]string{paddedSignature}, 8)...)},
 		{"\ufefftwo words\n", "X-Signature", http.Header{"X-Signature": {plainSignature}}},
 	} {
-		signer, err := signing.Parse(c.text, c.plainHeader)
+		signer, err := signing.Parse(c.text, signing.Choose("", c.plainHeader))
 		if err != nil {
 			t.Fatalf("%q: %v", c.text, err)
 		}
@@ -78,7 +78,7 @@ func TestARefusedSecretIsNotShown(t *testing.T) {
 		{"\n", "X-Signature", "has no secret"},
 		{"hunter1\nhunter2", "X-Signature", "several lines"},
 	} {
-		_, err := signing.Parse(c.text, c.plainHeader)
+		_, err := signing.Parse(c.text, signing.Choose("", c.plainHeader))
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Fatalf("%q: got %v, want %q", c.text, err, c.want)
 		}
@@ -92,7 +92,7 @@ func TestARefusedSecretIsNotShown(t *testing.T) {
 
 func TestNewSecretsAreValidAndDiffer(t *testing.T) {
 	text := signing.NewSecret()
-	if _, err := signing.Parse(text, ""); err != nil || text == signing.NewSecret() {
+	if _, err := signing.Parse(text, signing.Named(signing.Standard)); err != nil || text == signing.NewSecret() {
 		t.Errorf("got %q and %v", text, err)
 	}
 }
@@ -112,11 +112,11 @@ func TestASourceFollowsItsFileWithoutAReload(t *testing.T) {
 				t.Fatalf("got %s and %v, want %s", got, err, signature)
 			}
 		}
-		if _, err := signing.Follow(secret.Text{File: file}, ""); err == nil {
+		if _, err := signing.Follow(secret.Text{File: file}, signing.Named(signing.Standard)); err == nil {
 			t.Fatal("a missing file is accepted")
 		}
 		write(shortestSecret)
-		source, err := signing.Follow(secret.Text{File: file}, "")
+		source, err := signing.Follow(secret.Text{File: file}, signing.Named(signing.Standard))
 		if err != nil {
 			t.Fatal(err)
 		}

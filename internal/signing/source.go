@@ -23,16 +23,21 @@ type check struct {
 	at     time.Time
 }
 
-// Follow reads the secrets, and returns their source. plainHeader is that of Parse.
-func Follow(from secret.Text, plainHeader string) (*Source, error) {
+// Live returns the signer for the secrets as they are at each use, so a revoked secret is invalid at once.
+func Live(from secret.Text, scheme *Scheme) *secret.Live[*Signer] {
 	load := func() (*Signer, error) {
 		text, err := from.Read()
 		if err != nil {
 			return nil, err
 		}
-		return Parse(text, plainHeader)
+		return Parse(text, scheme)
 	}
-	s := &Source{live: secret.Follow(load, from.File)}
+	return secret.Follow(load, from.File)
+}
+
+// Follow reads the secrets, and returns their source.
+func Follow(from secret.Text, scheme *Scheme) (*Source, error) {
+	s := &Source{live: Live(from, scheme)}
 	if _, err := s.Reload(); err != nil {
 		return nil, err
 	}

@@ -119,6 +119,7 @@ type Options struct {
 
 	SigningSecretFile, SigningSecretEnv string
 	SigningHeader                       string
+	SigningScheme                       string
 }
 
 // Declare declares the settings of the [sink.http] section.

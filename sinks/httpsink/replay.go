@@ -42,7 +42,7 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 	id := setRecordHeaders(header, r)
 	header["Weir-Record-Id"] = []string{id} // the client's own key may replace the id in Idempotency-Key
 	for field, values := range stored.Header {
-		if !w.sink.cfg.overridesHeader(field) {
+		if field != storedhttp.VerifiedID && !w.sink.cfg.overridesHeader(field) {
 			header[field] = values
 		}
 	}

@@ -1,6 +1,7 @@
 package httpsink
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/textproto"
@@ -19,8 +20,10 @@ import (
 // official ones parse the text that they have verified.
 
 func (o *Options) declareSigning(s *setting.Section) {
-	setup.DeclareSecret(s, "signing_secret", "the secrets that sign each request as Standard Webhooks specifies, "+
-		"separated by white space", &o.SigningSecretFile, &o.SigningSecretEnv)
+	setup.DeclareSecret(s, "signing_secret", "the secrets that sign each request, one on each line",
+		&o.SigningSecretFile, &o.SigningSecretEnv)
+	s.Text("signing_scheme", &o.SigningScheme, "", "How to sign: standard (Standard Webhooks and Svix), stripe, "+
+		"github or shopify. Empty: standard, unless signing_header is set.")
 	s.Text("signing_header", &o.SigningHeader, "", "Header for a plain HMAC-SHA256 of the body, like "+
 		"X-Hub-Signature-256, instead of the headers of Standard Webhooks. It takes one signing secret, of any text.")
 }
@@ -29,33 +32,26 @@ func (s *settings) signingSecret() secret.Text {
 	return secret.Text{File: s.SigningSecretFile, Env: s.SigningSecretEnv}
 }
 
-// signingKey returns the setting that names the secrets.
-func (s *settings) signingKey() string {
-	if s.SigningSecretFile != "" {
-		return "signing_secret_file"
-	}
-	return "signing_secret_env"
-}
+func (s *settings) scheme() *signing.Scheme { return signing.Choose(s.SigningScheme, s.SigningHeader) }
 
 // signingHeaders returns the headers that signing sets. The last one holds the signature.
 func (s *settings) signingHeaders() []string {
-	switch {
-	case !s.signingSecret().Set():
+	if !s.signingSecret().Set() {
 		return nil
-	case s.SigningHeader != "":
-		return []string{s.SigningHeader}
 	}
-	return []string{signing.IDHeader, signing.TimestampHeader, signing.SignatureHeader}
+	return s.scheme().Headers()
 }
 
 func (s *settings) checkSigning(f *setting.Faults) {
 	s.signingSecret().Check(f, "signing_secret")
+	signing.CheckScheme(f, s.SigningScheme, s.signingSecret())
 	isSigned := s.signingSecret().Set()
-	f.If(isSigned && s.Preset != PresetNone, s.signingKey(),
+	f.If(isSigned && s.Preset != PresetNone, signing.SettingOf(s.signingSecret()),
 		"cannot be combined with a preset, whose server verifies no signature")
 	if s.SigningHeader == "" {
 		return
 	}
+	f.If(s.SigningScheme != "", "signing_header", "cannot be combined with signing_scheme, which names the header")
 	f.If(!isSigned, "signing_header", "needs signing_secret_file or signing_secret_env")
 	s.SigningHeader = textproto.CanonicalMIMEHeaderKey(s.SigningHeader)
 	isLogin := s.SigningHeader == "Authorization" && s.login().Authorizes()
@@ -72,7 +68,7 @@ func (s *settings) openSigning() (*signing.Source, error) {
 	if !s.signingSecret().Set() {
 		return nil, nil
 	}
-	source, err := signing.Follow(s.signingSecret(), s.SigningHeader)
+	source, err := signing.Follow(s.signingSecret(), s.scheme())
 	return source, s.signingError(err)
 }
 
@@ -80,7 +76,7 @@ func (s *settings) signingError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s.%s: %w", section, s.signingKey(), err)
+	return fmt.Errorf("%s.%s: %w", section, signing.SettingOf(s.signingSecret()), err)
 }
 
 // loadSigner fixes the secrets of the attempt.
@@ -112,6 +108,14 @@ func (a *attempt) signStored(c *httpclient.Call, r *record.Record) error {
 	if err != nil {
 		return fmt.Errorf("decompress the body to sign it: %w", err)
 	}
-	a.sign(c, r.ID.String(), body)
+	// Receivers deduplicate by the id, so only a verified sender may choose it.
+	verifiedID := http.Header(r.Request.Header).Get(storedhttp.VerifiedID)
+	id := cmp.Or(verifiedID, r.ID.String())
+	standsInForSender := verifiedID != "" || a.sink.cfg.SigningScheme != ""
+	if standsInForSender {
+		c.Sign = func(header http.Header) { a.signer.Renew(header, id, time.Now(), body) }
+	} else { // the receiver may rely on the sender's own Svix-Signature
+		a.sign(c, id, body)
+	}
 	return nil
 }

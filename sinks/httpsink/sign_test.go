@@ -94,6 +94,46 @@ func TestAStoredRequestGetsANewSignature(t *testing.T) {
 	}
 }
 
+func TestOnlyAVerifiedRequestKeepsItsEventID(t *testing.T) {
+	t.Parallel()
+	secret := signing.NewSecret()
+	for _, c := range []struct {
+		scheme, verifiedID string
+		renewsSvix         bool
+	}{
+		{"", "", false},
+		{"", "msg_1", true},
+		{"standard", "", true},
+		{"standard", "msg_1", true},
+	} {
+		e := newEndpoint(t, nil)
+		header := http.Header{"Svix-Id": {"msg_1"}, "Svix-Timestamp": {"1"}, "Svix-Signature": {"v1,old"}}
+		b := sinktest.BatchOf("{}")
+		b.Records[0].Request = &record.Request{Method: http.MethodPost, Target: "/", Header: header}
+		wantID := b.Records[0].ID.String()
+		if c.verifiedID != "" {
+			header.Set(storedhttp.VerifiedID, c.verifiedID)
+			wantID = c.verifiedID
+		}
+		o := Options{URL: e.URL, Format: FormatRequest, SigningSecretFile: sinktest.File(t, secret), SigningScheme: c.scheme}
+		wantOutcomes(t, sinktest.Open(t, New, o).Deliver(t.Context(), b), "delivered")
+		got := e.all()[0]
+		err := verify(t, secret, got)
+		if err != nil || got.header.Get("Webhook-Id") != wantID || got.header.Get(storedhttp.VerifiedID) != "" {
+			t.Errorf("%+v: %v, with the headers %v", c, err, got.header)
+		}
+		for _, part := range []string{"Id", "Timestamp", "Signature"} {
+			want := header.Get("Svix-" + part)
+			if c.renewsSvix {
+				want = got.header.Get("Webhook-" + part)
+			}
+			if got := got.header.Get("Svix-" + part); got != want {
+				t.Errorf("%+v: Svix-%s is %q, want %q", c, part, got, want)
+			}
+		}
+	}
+}
+
 // nextSecondGate is a rate limit that opens when the clock shows another second.
 type nextSecondGate struct {
 	sinks.Batch
@@ -190,6 +230,9 @@ func TestSigningRefusesWhatCannotWork(t *testing.T) {
 		"keep only one secret":   {SigningSecretFile: sinktest.File(t, "hunter2\nb"), SigningHeader: "X-Sig"},
 		"with a preset":          {SigningSecretFile: good, Preset: PresetLoki},
 		"needs signing_secret":   {SigningHeader: "X-Sig"},
+		"signing_scheme: needs":  {SigningScheme: "standard"},
+		"is not one of standard": {SigningSecretFile: good, SigningScheme: "Stripe"},
+		"with signing_scheme":    {SigningSecretFile: good, SigningScheme: "github", SigningHeader: "X-Sig"},
 		"not a header name":      {SigningSecretFile: good, SigningHeader: "X Sig"},
 		"Content-Type is set by": {SigningSecretFile: good, SigningHeader: "content-type"},
 		"webhook-id is set by":   {SigningSecretFile: good, Headers: map[string]string{"webhook-id": "1"}},

@@ -16,7 +16,7 @@ func (o Options) Warnings() []string {
 	if s.traits.Warning != "" {
 		all = append(all, s.traits.Warning)
 	}
-	if s.signingSecret().Set() && s.SigningHeader == "" && !s.oneByOne() {
+	if s.signingSecret().Set() && s.scheme().SignsID() && !s.oneByOne() {
 		all = append(all, "webhook-id names a whole batch, and a retry may group the records differently: "+
 			`deduplicate each record, or set format = "raw" (docs/sinks/http.md)`)
 	}

@@ -105,9 +105,13 @@ func (h handshakeErrors) Write(line []byte) (int, error) {
 	left := why == "EOF" || strings.HasSuffix(why, "connection reset by peer")
 	if s := h.source; ok && !left && s.stopping.Err() == nil {
 		s.count.refused.Add(1)
-		s.report(Refusal{
+		seen := Refusal{
 			Peer: peer, Reason: fmt.Sprintf("the TLS handshake failed (%s.cert_file, ca_file): %.150s", s.section, why),
-		})
+		}
+		if s.verifier != nil {
+			seen.Signature = unchecked
+		}
+		s.report(seen)
 	}
 	return len(line), nil
 }

@@ -111,7 +111,7 @@ func TestMemoryBudget(t *testing.T) {
 }
 
 func TestConnectionsAreBounded(t *testing.T) {
-	e := start(t, Options{MaxConnections: 2})
+	e := start(t, Options{MaxConnections: 2, Timeout: time.Hour})
 	var open []net.Conn
 	for range 2 {
 		conn, err := net.Dial("tcp", e.src.Addr().String())
@@ -119,8 +119,9 @@ func TestConnectionsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx")
-		if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || resp.StatusCode != 200 {
+		// The request stays in progress, because its body never comes.
+		fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\nExpect: 100-continue\r\n\r\n")
+		if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || resp.StatusCode != 100 {
 			t.Fatalf("%v %v", resp, err)
 		}
 		open = append(open, conn)

@@ -54,6 +54,9 @@ type Options struct {
 	IgnoreHeaders             []string
 	WritePaths                []string
 
+	SigningSecretFile, SigningSecretEnv string
+	SigningScheme                       string
+
 	// Name tells the source's idempotency keys from those of other sources in the same log.
 	Name string
 	// Route, if not nil, returns the log for the requests with a path, or nil to refuse them.
@@ -75,8 +78,9 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Texts("write_paths", &o.WritePaths, nil, "Paths whose requests are stored although they look like queries, "+
 		"such as /jobs/_search. Each includes the paths below it, so \"/\" stands for all.")
 	o.declareServer(s)
+	o.declareSigning(s)
 	s.Int("max_connections", &o.MaxConnections, 256,
-		"Maximum open connections. Further connections get 503.").Between(1, 65536)
+		"Maximum open connections. A further connection replaces an idle one, or else gets 503.").Between(1, 65536)
 	s.Bytes("max_body_bytes", &o.MaxBodyBytes, MaxBodyBytes, "Maximum size of a request body.").Between(1, MaxBodyBytes)
 	s.Bytes("memory_bytes", &o.MemoryBytes, 64<<20, "Memory budget shared by all requests. A request that does "+
 		"not fit gets 503, or 413 if it alone exceeds the budget.").AtLeast(minMemoryBytes)
@@ -107,7 +111,7 @@ func (o *Options) declareServer(s *setting.Section) {
 			"them.")
 	s.Texts("hosts", &o.Hosts, nil, "Host names that senders may use besides localhost and IP addresses, or \"*\" for "+
 		"any. An empty list allows no other names, except on a non-loopback address with authentication, "+
-		"where it allows all.")
+		"or with a signing secret, where it allows all.")
 	s.Bool("allow_unauthenticated", &o.AllowUnauthenticated, "Listen on an address other than loopback without a "+
 		"token or client certificates. Anyone who can reach the address can then fill the WAL and write to the "+
 		"sinks.")
@@ -128,6 +132,7 @@ func (o *Options) complete() *setting.Faults {
 	if o.Listen != "" {
 		o.checkServer(f, o.Listen)
 	}
+	o.checkSigning(f)
 	f.If(o.ForwardAuthorization && o.Format != FormatRequest, "forward_authorization", "needs format request")
 	for _, path := range o.WritePaths {
 		f.If(!strings.HasPrefix(path, "/"), "write_paths", "%q does not begin with /", path)
@@ -167,7 +172,9 @@ func (o *Options) files() secret.TLS {
 }
 
 // authenticates reports whether a sender has to prove who it is.
-func (o *Options) authenticates() bool { return o.token().Set() || o.CAFile != "" }
+func (o *Options) authenticates() bool {
+	return o.token().Set() || o.CAFile != "" || o.signingSecret().Set()
+}
 
 // checkAddress keeps an address from being open to the network by mistake: weir takes responsibility
 // for every request it accepts.
@@ -175,8 +182,8 @@ func (o *Options) checkAddress(f *setting.Faults, address string) {
 	if _, port, err := net.SplitHostPort(address); !filepath.IsAbs(address) && (err != nil || port == "") {
 		f.Add("listen", "%q is neither host:port, like 127.0.0.1:4318, nor the absolute path of a socket", address)
 	} else if isOpen(address) && !o.authenticates() && !o.AllowUnauthenticated {
-		f.Add("listen", "%q is not a loopback address: set token_file or ca_file, or else allow_unauthenticated = true",
-			address)
+		f.Add("listen", "%q is not a loopback address: set token_file or ca_file, or else allow_unauthenticated = true. "+
+			"For webhooks, set source.http.signing_secret_file", address)
 	}
 }
 

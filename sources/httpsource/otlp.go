@@ -28,8 +28,9 @@ func (o *OTLPOptions) Declare(s *setting.Section) {
 	s.Texts("listen", &o.Listen, nil, `Addresses like ["127.0.0.1:4317", "127.0.0.1:4318"], or absolute paths of `+
 		"Unix sockets. Each address accepts both gRPC and HTTP. Empty: disabled.")
 	o.Server.declareServer(s)
-	s.Int("max_connections", &o.Server.MaxConnections, 0, "Maximum open connections. Additional connections are "+
-		"closed. 0: 4096, or as few as 256 if the limit on open files is low.").Formerly(256).Between(0, 65536)
+	s.Int("max_connections", &o.Server.MaxConnections, 0, "Maximum open connections. A further connection replaces "+
+		"an idle one, or else is closed. 0: 4096, or as few as 256 if the limit on open files is low.").
+		Formerly(256).Between(0, 65536)
 	s.Bytes("max_body_bytes", &o.Server.MaxBodyBytes, otlp.MaxMessageBytes, "Maximum size of a request body, also "+
 		"when it is decompressed.").Formerly(MaxBodyBytes).Between(1, otlp.MaxMessageBytes)
 	s.Bytes("memory_bytes", &o.Server.MemoryBytes, 192<<20, "Memory budget shared by all requests. A request that "+
@@ -45,6 +46,7 @@ func (o *OTLPOptions) Check() error {
 func (o *OTLPOptions) complete() *setting.Faults {
 	f := setting.Complete(otlpSection, o)
 	f.If(len(o.Listen) == 0, "listen", "is required")
+	f.If(o.Server.signingSecret().Set(), "signing_secret_file", "applies only to source.http")
 	o.Server.checkServer(f, o.Listen...)
 	return f
 }

@@ -28,6 +28,9 @@ type Refusal struct {
 	Peer   string
 	// Reason names the setting, if there is one. It may quote the sender.
 	Reason string
+	// Signature is set if the source verifies signatures, and the sender has shown no valid one. It is "missing",
+	// "mismatch", "expired", or "unchecked" if the sender was refused for another reason first.
+	Signature string
 }
 
 func (s *Source) report(r Refusal) {
@@ -38,14 +41,15 @@ func (s *Source) report(r Refusal) {
 
 // refusal is the error response to a request that is not stored.
 type refusal struct {
-	status int
-	text   string
+	status    int
+	text      string
+	signature string // see Refusal.Signature
 }
 
 func (r *refusal) Error() string { return r.text }
 
 func refuse(status int, format string, args ...any) error {
-	return &refusal{status, fmt.Sprintf(format, args...)}
+	return &refusal{status: status, text: fmt.Sprintf(format, args...)}
 }
 
 // turnAway counts a request that failed with err, and responds.
@@ -53,8 +57,11 @@ func (s *Source) turnAway(w http.ResponseWriter, r *http.Request, err error) {
 	status := http.StatusServiceUnavailable
 	if known, ok := errors.AsType[*refusal](err); ok {
 		status = known.status
-		seen := Refusal{status, r.RemoteAddr, fmt.Sprintf("%.10s %.70s: %s", r.Method, r.URL.EscapedPath(), known.text)}
-		if isQuery(r) { // whatever else is wrong with it
+		seen := Refusal{
+			Status: status, Peer: r.RemoteAddr, Signature: known.signature,
+			Reason: fmt.Sprintf("%.10s %.70s: %s", r.Method, r.URL.EscapedPath(), known.text),
+		}
+		if isQuery(r) && seen.Signature == "" { // whatever else is wrong with it
 			seen.Status = http.StatusMethodNotAllowed
 		}
 		s.report(seen)

@@ -23,6 +23,13 @@ func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
 		answerHealthCheck(w, r)
 		return
 	}
+	delete(r.Header, storedhttp.VerifiedID)
+	if s.verifier != nil {
+		if err := s.serveWebhook(w, r); err != nil {
+			s.turnAway(w, r, err)
+		}
+		return
+	}
 	err := s.admit(r)
 	switch {
 	case err != nil:
@@ -38,13 +45,7 @@ func (s *Source) serve(w http.ResponseWriter, r *http.Request) {
 
 // store reads and stores a request, then writes the success response.
 func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
-	if isGRPC(r) {
-		return refuse(http.StatusUnsupportedMediaType, "source.http does not take gRPC: use source.otlp")
-	}
-	if isQuery(r) && !s.isDeclaredWrite(r) {
-		return errQuery
-	}
-	log, err := s.logFor(r.URL.Path)
+	log, err := s.logForWrite(r)
 	if err != nil {
 		return err
 	}
@@ -54,10 +55,27 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	return s.storeBody(w, r, log, body, &memory)
+}
+
+// logForWrite returns the log for a request, unless the source does not store its kind.
+func (s *Source) logForWrite(r *http.Request) (sources.Log, error) {
+	if isGRPC(r) {
+		return nil, refuse(http.StatusUnsupportedMediaType, "source.http does not take gRPC: use source.otlp")
+	}
+	if isQuery(r) && !s.isDeclaredWrite(r) {
+		return nil, errQuery
+	}
+	return s.logFor(r.URL.Path)
+}
+
+// storeBody stores a request whose body has been read, then writes the success response.
+func (s *Source) storeBody(w http.ResponseWriter, r *http.Request, log sources.Log, body []byte, memory *charge) error {
+	var err error
 	arrived := time.Now()
 	content, encoding := body, r.Header.Get("Content-Encoding")
 	if s.set.Format != FormatRequest { // first, so that max_body_bytes bounds all further work
-		if content, err = s.decompressed(body, encoding, &memory); err != nil {
+		if content, err = s.decompressed(body, encoding, memory); err != nil {
 			return err
 		}
 		encoding = ""
@@ -68,9 +86,9 @@ func (s *Source) store(w http.ResponseWriter, r *http.Request) error {
 	}
 	var records [][]byte
 	if s.set.Format == FormatRequest {
-		records, err = s.requestRecord(r, body, &memory)
+		records, err = s.requestRecord(r, body, memory)
 	} else {
-		records, err = s.bodyRecords(r, content, &memory)
+		records, err = s.bodyRecords(r, content, memory)
 	}
 	if err != nil {
 		return err
@@ -199,7 +217,8 @@ func (s *Source) storedHeaders(h http.Header) http.Header {
 	for name, values := range h {
 		chosen := name != "Authorization"
 		if len(s.set.Headers) > 0 {
-			chosen = slices.Contains(s.set.Headers, name) || name == "Content-Type" || name == "Content-Encoding"
+			chosen = slices.Contains(s.set.Headers, name) || name == "Content-Type" || name == "Content-Encoding" ||
+				s.verifier.needs(name)
 		}
 		chosen = chosen || name == "Authorization" && s.set.ForwardAuthorization
 		if chosen && storedhttp.Carried(name) && !isHopByHop(h, name) {

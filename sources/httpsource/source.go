@@ -51,12 +51,14 @@ type Source struct {
 	certs   *secret.Live[*tls.Config]
 	anyHost bool // every host name is accepted
 
+	verifier *verifier // nil unless requests must be signed
+
 	listeners []net.Listener
 	server    *http.Server
 	// stopping is canceled when the source stops reading from clients.
 	stopping context.Context
 	stop     context.CancelFunc
-	fresh    newConns
+	idle     idleConns
 
 	memory budget
 	count  counters
@@ -70,7 +72,11 @@ func New(o Options, to sources.Log) (*Source, error) {
 	if err := o.complete().Err(); err != nil {
 		return nil, err
 	}
-	return open(&Source{set: o, section: "source.http", log: to}, o.Listen)
+	v, err := o.openVerifier()
+	if err != nil {
+		return nil, err
+	}
+	return open(&Source{set: o, section: "source.http", log: to, verifier: v}, o.Listen)
 }
 
 // open completes s and listens on the addresses.
@@ -81,8 +87,9 @@ func open(s *Source, addresses ...string) (*Source, error) {
 	if _, err := s.token.Get(); err != nil {
 		return nil, fmt.Errorf("%s.token_file: %w", s.section, err)
 	}
-	s.anyHost = slices.Contains(o.Hosts, "*") ||
-		len(o.Hosts) == 0 && o.authenticates() && slices.ContainsFunc(addresses, isOpen)
+	// Webhooks come under a public name, also if a proxy passes them to a loopback address.
+	isPublic := slices.ContainsFunc(addresses, isOpen) || s.verifier != nil
+	s.anyHost = slices.Contains(o.Hosts, "*") || len(o.Hosts) == 0 && o.authenticates() && isPublic
 	if o.CertFile != "" {
 		if _, err := s.tlsConfig(nil); err != nil {
 			return nil, err
@@ -93,7 +100,7 @@ func open(s *Source, addresses ...string) (*Source, error) {
 	s.server = &http.Server{
 		Handler: http.HandlerFunc(s.serve), ReadTimeout: o.Timeout, WriteTimeout: 2 * o.Timeout,
 		IdleTimeout: idleTimeout, MaxHeaderBytes: 2 * storedhttp.MaxHeadBytes,
-		ConnState: s.fresh.connState, ErrorLog: log.New(handshakeErrors{s}, "", 0), Protocols: new(http.Protocols),
+		ConnState: s.idle.connState, ErrorLog: log.New(handshakeErrors{s}, "", 0), Protocols: new(http.Protocols),
 		ConnContext: withLocalUser,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: receiveWindowBytes,
@@ -139,7 +146,7 @@ func (s *Source) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		defer close(ended)
 		s.stop()
-		s.fresh.close()
+		s.idle.closeNew()
 		_ = s.server.Shutdown(context.Background()) // fails only if the listener is already closed
 	})()
 	served := make(chan error, len(s.listeners))
@@ -167,41 +174,7 @@ func (s *Source) Close() error {
 	return errors.Join(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, net.ErrClosed) })...)
 }
 
-// newConns tracks accepted connections that have sent nothing yet. They must be closed on shutdown,
-// because http.Server.Shutdown would wait for them.
-type newConns struct {
-	mu     sync.Mutex
-	closed bool
-	all    map[net.Conn]struct{}
-}
-
-// connState is the http.Server.ConnState hook.
-func (c *newConns) connState(conn net.Conn, to http.ConnState) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case to != http.StateNew:
-		delete(c.all, conn)
-	case c.closed:
-		conn.Close()
-	default:
-		if c.all == nil {
-			c.all = map[net.Conn]struct{}{}
-		}
-		c.all[conn] = struct{}{}
-	}
-}
-
-func (c *newConns) close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closed = true
-	for conn := range c.all {
-		conn.Close()
-	}
-}
-
-// limitListener responds with 503 to connections over the limit.
+// limitListener responds with 503 to a connection over the limit, unless it can replace an idle one.
 type limitListener struct {
 	net.Listener
 	source *Source
@@ -216,6 +189,9 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
+		}
+		if s.count.open.Load() >= int64(s.set.MaxConnections) {
+			s.idle.makeRoom()
 		}
 		if s.count.open.Add(1) <= int64(s.set.MaxConnections) {
 			return &countedConn{Conn: conn, open: &s.count.open}, nil

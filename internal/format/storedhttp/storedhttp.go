@@ -30,6 +30,10 @@ const (
 	form   = family + "1"
 )
 
+// VerifiedID is the header in which the HTTP source stores the event id of a request whose signature it has verified.
+// It is never taken from a sender, or replayed. It does not begin with Weir-, which no release would decode.
+const VerifiedID = "X-Weir-Verified-Id"
+
 // tag is the self-described CBOR tag (55799). Every stored request starts with prefix: the tag, the
 // head of a five-element array, and the first element, which names the format.
 const (

@@ -318,7 +318,8 @@ func runDocuments(t *testing.T, withServers bool) {
 			for _, address := range []string{
 				"127.0.0.1:8080", "127.0.0.1:4222", "127.0.0.1:9092", "127.0.0.1:9093",
 				"127.0.0.1:7070", "127.0.0.1:7443", "127.0.0.1:7444", "127.0.0.1:4317", "127.0.0.1:4318",
-			} { // an endpoint, NATS, Kafka, S3, weida and a source
+				"127.0.0.1:8000", "127.0.0.1:8001", "127.0.0.1:8002",
+			} { // an endpoint, NATS, Kafka, S3, weida, sources and a proxy
 				free = append(free, address, testaddr.Reserve(t))
 			}
 			if strings.Contains(text, "start_api") { // the frameworks take the endpoint's host and port separately

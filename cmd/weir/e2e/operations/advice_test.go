@@ -239,6 +239,8 @@ var adviceElsewhere = map[string]string{
 	"field_unmatched": "TestAFieldThatNeverMatchesIsNamed",
 	"source_unrouted": "TestAdviceOnOTLP",
 	"items_discarded": "TestAdviceOnOTLP",
+
+	"source_unverified": "TestTheStatusTellsAStrangerASecretAndAClockApart",
 }
 
 // adviceWithoutSteps has the conditions whose remedy names no command and no setting, and what ends them.

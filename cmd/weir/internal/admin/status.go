@@ -371,6 +371,9 @@ type SourceState struct {
 	Refusing bool `json:"refusing"`
 	// LastRefusal is the last sender that was turned away. Queries do not count.
 	LastRefusal *Refusal `json:"last_refusal,omitempty"`
+	// RefusedSignatures counts refusals by their cause: missing, mismatch or expired. It is nil unless the source
+	// verifies signatures.
+	RefusedSignatures map[string]uint64 `json:"refused_signatures,omitempty"`
 }
 
 // TakesRequests reports whether the source's counts of requests are in use.
@@ -387,6 +390,8 @@ type Refusal struct {
 	Temporary bool `json:"temporary"`
 	// Unrouted is set if no sink takes the path or the signal.
 	Unrouted bool `json:"unrouted,omitempty"`
+	// Signature is set if the sender has shown no valid signature: see httpsource.Refusal.
+	Signature string `json:"signature,omitempty"`
 }
 
 // Bucket counts the durations above the previous bucket's bound and at most Upto. Upto is 0 in the

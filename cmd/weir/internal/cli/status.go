@@ -21,6 +21,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/signing"
 	"github.com/weir-agent/weir/internal/units"
 )
 
@@ -240,6 +241,10 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		if s.TakesRequests() {
 			fmt.Fprintf(w, "%s source\t%s, %s; %s, %d refused, %d asked to retry\n", s.Name, s.Listen,
 				units.Count(s.Connections, "connection"), describeStored(s.HTTPSource), s.Refused, s.Failed+s.Busy)
+		}
+		if n := s.RefusedSignatures; n != nil {
+			fmt.Fprintf(w, "signatures\t%s refused %d missing, %d mismatched, %d expired\n", s.Name,
+				n[signing.Missing], n[signing.Mismatch], n[signing.Expired])
 		}
 		if last := s.LastRefusal; last != nil && !s.Refusing {
 			fmt.Fprintf(w, "last refusal\t%s, %s ago: %s\n", s.Name, units.RoundTime(now.Sub(last.Time)), last.Reason)

@@ -45,6 +45,7 @@ var kinds = []kind{
 	{"restart_loses_lines", 0},
 	{"source_busy", accepted},
 	{"source_unrouted", accepted},
+	{"source_unverified", accepted},
 	{"records_refused", accepted},
 	{"peers_refused", accepted},
 	{"key_shared", 0},

@@ -95,7 +95,7 @@ func (j *judge) sources() {
 			continue
 		}
 		last := s.LastRefusal
-		if last == nil || j.Now.Sub(last.Time) >= admin.RefusalShown {
+		if last == nil || last.Unsigned() || j.Now.Sub(last.Time) >= admin.RefusalShown {
 			continue
 		}
 		c := admin.Condition{
@@ -103,6 +103,9 @@ func (j *judge) sources() {
 			Remedy: fmt.Sprintf("Last at %s: %s", last.Time.Format("15:04:05"), last.Reason),
 		}
 		switch {
+		case last.Unverified(): // not red, or any stranger could page the operator
+			c.Name = "source_unverified"
+			c.Fact = fmt.Sprintf("Source %s is refusing requests that it cannot verify.", s.Name)
 		case last.Unrouted:
 			c.Name = "source_unrouted"
 			c.Fact = fmt.Sprintf("Source %s gets requests that no sink takes.", s.Name)

@@ -49,7 +49,7 @@ func secretsOf(section string, declare func(*setting.Section), tokenIsHeader boo
 			s.Check = checkTLS(secret.TLS{CAFile: file})
 		case key == "signing_secret_file":
 			s.Check = func(text string) error {
-				_, err := signing.Parse(text, texts["signing_header"])
+				_, err := signing.Parse(text, signing.Choose(texts["signing_scheme"], texts["signing_header"]))
 				return err
 			}
 		case strings.HasPrefix(key, "header_files."), key == "token_file" && tokenIsHeader:

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/sources/httpsource"
 )
 
 // UnreadableSourceFiles tries to read the tokens and certificates without which a source does not start.
@@ -26,12 +28,26 @@ func (c *Config) UnreadableSourceFiles() (errs []error) {
 		if o := in.Server(); o != nil {
 			files := secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 			try("source "+in.Name, secret.Text{File: o.TokenFile}, files)
+			if err := trySigningSecrets(o); err != nil {
+				errs = append(errs, fmt.Errorf("source %s: %w", in.Name, err))
+			}
 		}
 	}
 	if o := c.TLS; o.Listen != "" {
 		try("listener.tls", secret.Text{}, secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile})
 	}
 	return errs
+}
+
+func trySigningSecrets(o *httpsource.Options) error {
+	from := secret.Text{File: o.SigningSecretFile, Env: o.SigningSecretEnv}
+	if !from.Set() || isPipe(from.File) {
+		return nil
+	}
+	if _, err := signing.Live(from, signing.Named(o.SigningScheme)).Get(); err != nil {
+		return fmt.Errorf("%s: %w", signing.SettingOf(from), err)
+	}
+	return nil
 }
 
 func isPipe(path string) bool {

@@ -2,6 +2,7 @@ package intake
 
 import (
 	"log/slog"
+	"maps"
 	"net/http"
 	"sync"
 	"time"
@@ -20,6 +21,8 @@ type entrance struct {
 	mu      sync.Mutex
 	last    *admin.Refusal    // guarded by mu; replaced, never changed
 	counted map[string]uint64 // by reason, for observe; guarded by mu
+
+	signatures map[string]uint64 // see admin.SourceState.RefusedSignatures; guarded by mu
 }
 
 // note keeps the refusal of a sender that has a route.
@@ -31,13 +34,20 @@ func (e *entrance) note(reason string, temporary bool, now time.Time) {
 func (e *entrance) keep(r *admin.Refusal) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if _, isCounted := e.signatures[r.Signature]; isCounted {
+		e.signatures[r.Signature]++
+	}
+	// Webhooks can be rare, so the reason for refusing one must outlast the scanners that come after it.
+	if r.Unsigned() && e.last != nil && !e.last.Unsigned() {
+		return
+	}
 	if isRefusing(r, r.Time) || !isRefusing(e.last, r.Time) {
 		e.last = r
 	}
 }
 
 func isRefusing(last *admin.Refusal, now time.Time) bool {
-	if last == nil || last.Temporary || last.Unrouted {
+	if last == nil || last.Temporary || last.Unrouted || last.Unverified() {
 		return false
 	}
 	return now.Sub(last.Time) < admin.RefusalShown
@@ -46,6 +56,10 @@ func isRefusing(last *admin.Refusal, now time.Time) bool {
 // refusedRequest implements httpsource.Options.Refused.
 func (e *entrance) refusedRequest(r httpsource.Refusal) {
 	attrs := []any{"source", e.name, "peer", r.Peer, "status", r.Status, "error", sinks.CleanReason(r.Reason)}
+	if r.Signature != "" {
+		e.refusedSignature(r, attrs)
+		return
+	}
 	switch r.Status {
 	case http.StatusMethodNotAllowed:
 		e.log.Info("refused a query", attrs...)
@@ -58,6 +72,21 @@ func (e *entrance) refusedRequest(r httpsource.Refusal) {
 	default:
 		e.log.Error("refused a sender; its records are not stored", attrs...)
 		e.note(r.Reason, false, time.Now())
+	}
+}
+
+// refusedSignature logs the cause as "reason", for each of which the daemon limits the rate of lines.
+func (e *entrance) refusedSignature(r httpsource.Refusal, attrs []any) {
+	kept := &admin.Refusal{Time: time.Now(), Reason: sinks.CleanReason(r.Reason), Signature: r.Signature}
+	e.keep(kept)
+	attrs = append(attrs, "reason", r.Signature)
+	switch {
+	case kept.Unsigned():
+		e.log.Info("refused a request without a signature", attrs...)
+	case kept.Unverified():
+		e.log.Warn("refused a request that is not verified", attrs...)
+	default:
+		e.log.Error("refused a sender; its records are not stored", attrs...)
 	}
 }
 
@@ -83,5 +112,6 @@ func (e *entrance) status(now time.Time) admin.SourceState {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	st.Listen, st.LastRefusal, st.Refusing = e.listen, e.last, isRefusing(e.last, now)
+	st.RefusedSignatures = maps.Clone(e.signatures)
 	return st
 }

@@ -18,6 +18,9 @@ func formOfHTTP(o *httpsource.Options) opening.Form {
 
 func openHTTP(h host, o httpsource.Options) (opened, error) {
 	h.connect(&o)
+	if o.SigningSecretFile != "" || o.SigningSecretEnv != "" {
+		h.entrance.signatures = admin.NoRefusedSignatures()
+	}
 	s, err := httpsource.New(o, nil)
 	if err != nil {
 		return opened{}, err

@@ -128,6 +128,10 @@ var series = []seriesDef{
 		"weir_source_requests_total", "Requests to each source, counted as in weir_http_requests_total.",
 		[]string{"source", "result"},
 	},
+	{
+		"weir_source_refused_signatures_total", "Requests that a source refused because of their signature.",
+		[]string{"source", "cause"},
+	},
 	{"weir_http_connections", "Open connections to the HTTP source.", nil},
 	{
 		"weir_http_requests_total", "Requests to the HTTP source: stored, refused as invalid, or answered 503 " +
@@ -278,6 +282,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			count("weir_source_requests_total", s.Refused, s.Name, "refused")
 			count("weir_source_requests_total", s.Failed, s.Name, "failed")
 			count("weir_source_requests_total", s.Busy, s.Name, "busy")
+		}
+		for cause, n := range s.RefusedSignatures {
+			count("weir_source_refused_signatures_total", n, s.Name, cause)
 		}
 	}
 	for _, hub := range st.Hubs {

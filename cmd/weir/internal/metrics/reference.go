@@ -87,7 +87,7 @@ func sample() Source {
 				HTTPSource: &admin.HTTPSource{},
 				Hubs:       make([]admin.Hub, 1),
 				FileSource: &admin.FileSource{},
-				Sources:    make([]admin.SourceState, 1),
+				Sources:    []admin.SourceState{{RefusedSignatures: admin.NoRefusedSignatures()}},
 				Producers:  admin.Producers{Frames: map[string]uint64{"": 0}, Nacks: map[string]uint64{"": 0}},
 			}
 		},

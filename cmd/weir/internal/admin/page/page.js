@@ -250,6 +250,7 @@ function details(st) {
 	]);
 	pairs("sources", st.sources.flatMap(s => [
 		[s.name, s.listen + (["socket", "tls"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests - s.deduplicated_requests)} stored, ${count(s.deduplicated_requests)} deduplicated, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
+		s.refused_signatures ? ["Refused signatures", `${count(s.refused_signatures.missing)} missing, ${count(s.refused_signatures.mismatch)} mismatched, ${count(s.refused_signatures.expired)} expired`] : null,
 		s.last_refusal ? ["Last refusal", `${s.last_refusal.reason} (${time((Date.now() - Date.parse(s.last_refusal.time)) / 1000)} ago)`] : null,
 	]).concat((st.file_source?.sources ?? []).map((f, _, all) =>
 		[all.length > 1 ? `Files of ${f.name}` : "Tailed files", `${count(f.files)}, ${size(f.unread_bytes)} not read yet; ${count(f.losses)} with losses, of at least ${size(f.lost_bytes)}`])));

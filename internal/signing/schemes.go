@@ -1,0 +1,117 @@
+package signing
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"slices"
+)
+
+// Standard is the name of the default scheme, Standard Webhooks.
+const Standard = "standard"
+
+// Scheme says how a provider signs, which is also how to verify. The signed text is [ID.][TIMESTAMP.]BODY.
+type Scheme struct {
+	name string
+	// headers has the usual names first, and then those that some senders use instead.
+	headers            []headerNames
+	signsID, signsTime bool
+	secrets            secretForm
+
+	// The signature header is a list of items, each of which begins with a label.
+	separator string // empty if the header holds only one signature
+	label     string
+	timeLabel string // empty unless the timestamp is an item
+	encode    func(dst, sum []byte) []byte
+}
+
+// headerNames are canonical. id and timestamp are empty if the scheme has no such header.
+type headerNames struct{ id, timestamp, signature string }
+
+// schemes is the table of docs/sources/http.md, "Verifying webhooks".
+var schemes = []*Scheme{
+	{
+		name: Standard,
+		headers: []headerNames{
+			{id: "Webhook-Id", timestamp: "Webhook-Timestamp", signature: "Webhook-Signature"},
+			{id: "Svix-Id", timestamp: "Svix-Timestamp", signature: "Svix-Signature"},
+		},
+		signsID: true, signsTime: true, secrets: base64Words,
+		separator: " ", label: "v1,", encode: base64.StdEncoding.AppendEncode,
+	},
+	{
+		name:      "stripe",
+		headers:   []headerNames{{signature: "Stripe-Signature"}},
+		signsTime: true, secrets: textWords,
+		separator: ",", label: "v1=", timeLabel: "t=", encode: hex.AppendEncode,
+	},
+	{
+		name:    "github",
+		headers: []headerNames{{id: "X-Github-Delivery", signature: "X-Hub-Signature-256"}},
+		secrets: textLines,
+		label:   "sha256=", encode: hex.AppendEncode,
+	},
+	{
+		name: "shopify",
+		headers: []headerNames{
+			{id: "X-Shopify-Webhook-Id", signature: "X-Shopify-Hmac-Sha256"},
+			{id: "Shopify-Webhook-Id", signature: "Shopify-Hmac-Sha256"},
+		},
+		secrets: textWords,
+		encode:  base64.StdEncoding.AppendEncode,
+	},
+}
+
+// Names returns the names of the schemes, beginning with Standard.
+func Names() (names []string) {
+	for _, s := range schemes {
+		names = append(names, s.name)
+	}
+	return names
+}
+
+// Named returns the scheme with that name, or Standard if there is none.
+func Named(name string) *Scheme { return schemes[max(slices.Index(Names(), name), 0)] }
+
+// Choose returns the scheme for the settings signing_scheme and signing_header. header must be canonical or empty.
+func Choose(name, header string) *Scheme {
+	if header == "" {
+		return Named(name)
+	}
+	plain := *Named("github")
+	plain.headers = []headerNames{{signature: header}}
+	plain.secrets = oneLine
+	return &plain
+}
+
+// SignsID reports whether a signature covers an id, by which receivers deduplicate.
+func (s *Scheme) SignsID() bool { return s.signsID }
+
+// Headers returns the headers that Signer.Sign sets. The last one holds the signature.
+func (s *Scheme) Headers() (all []string) {
+	usual := s.headers[0]
+	if s.signsID {
+		all = append(all, usual.id)
+	}
+	if usual.timestamp != "" {
+		all = append(all, usual.timestamp)
+	}
+	return append(all, usual.signature)
+}
+
+// Uses reports whether a header, by its canonical name, holds a sender's signature, timestamp or event id.
+func (s *Scheme) Uses(header string) bool {
+	return slices.ContainsFunc(s.headers, func(n headerNames) bool {
+		return header == n.id || header == n.timestamp || header == n.signature
+	})
+}
+
+// prefix returns the signed text before the body.
+func (s *Scheme) prefix(id, timestamp string) []byte {
+	switch {
+	case s.signsID:
+		return []byte(id + "." + timestamp + ".")
+	case s.signsTime:
+		return []byte(timestamp + ".")
+	}
+	return nil
+}

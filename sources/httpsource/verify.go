@@ -1,0 +1,121 @@
+package httpsource
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/signing"
+)
+
+// unchecked is the Refusal.Signature of a sender that was refused for another reason before it had proved anything.
+const unchecked = "unchecked"
+
+func (o *Options) declareSigning(s *setting.Section) {
+	secret.Declare(s, "signing_secret", "the secrets that verify the signature of each request, one on each line",
+		&o.SigningSecretFile, &o.SigningSecretEnv)
+	s.Text("signing_scheme", &o.SigningScheme, "", "How senders sign: standard (Standard Webhooks and Svix), stripe, "+
+		"github or shopify. Empty: standard.")
+}
+
+func (o *Options) signingSecret() secret.Text {
+	return secret.Text{File: o.SigningSecretFile, Env: o.SigningSecretEnv}
+}
+
+func (o *Options) checkSigning(f *setting.Faults) {
+	o.signingSecret().Check(f, "signing_secret")
+	signing.CheckScheme(f, o.SigningScheme, o.signingSecret())
+}
+
+// verifier checks the signatures of a source's requests.
+type verifier struct {
+	scheme  *signing.Scheme
+	secrets *secret.Live[*signing.Signer]
+}
+
+// openVerifier reads the secrets. It returns nil if the source verifies nothing.
+func (o *Options) openVerifier() (*verifier, error) {
+	if !o.signingSecret().Set() {
+		return nil, nil
+	}
+	scheme := signing.Named(o.SigningScheme)
+	v := &verifier{scheme: scheme, secrets: signing.Live(o.signingSecret(), scheme)}
+	if _, err := v.secrets.Get(); err != nil {
+		return nil, fmt.Errorf("source.http.%s: %w", signing.SettingOf(o.signingSecret()), err)
+	}
+	return v, nil
+}
+
+// serveWebhook is serve for a source that verifies. Such a source is public, so it imitates no server's probes.
+func (s *Source) serveWebhook(w http.ResponseWriter, r *http.Request) error {
+	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+	isHealthPath := r.URL.Path == "/health" || r.URL.Path == "/ready"
+	if isRead && isHealthPath && s.admit(r) == nil { // a load balancer cannot sign
+		serveProbe(w, r)
+		return nil
+	}
+	claim, failure := s.verifier.scheme.Claim(r.Header)
+	if failure != nil {
+		return refuseSignature(failure)
+	}
+	if err := s.admit(r); err != nil {
+		return markUnchecked(err)
+	}
+	memory := charge{budget: &s.memory}
+	defer memory.release()
+	body, err := s.read(w, r, &memory)
+	if err != nil {
+		return markUnchecked(err)
+	}
+	if err := s.verify(claim, body, r.Header.Get("Content-Encoding")); err != nil {
+		return err
+	}
+	log, err := s.logForWrite(r)
+	if err != nil {
+		return err
+	}
+	if claim.ID != "" {
+		r.Header[storedhttp.VerifiedID] = []string{claim.ID}
+	}
+	return s.storeBody(w, r, log, body, &memory)
+}
+
+// verify checks the signature of the body without its compression, which is also what the HTTP sink signs.
+func (s *Source) verify(claim signing.Claim, body []byte, encoding string) error {
+	memory := charge{budget: &s.memory}
+	defer memory.release()
+	content, err := s.decompressed(body, encoding, &memory)
+	if err != nil {
+		return markUnchecked(err)
+	}
+	signer, fileErr := s.verifier.secrets.Get() // the last good secrets stay valid
+	failure := signer.Verify(claim, content, time.Now())
+	if failure == nil {
+		return nil
+	}
+	if fileErr != nil { // the sender must not see the path in it
+		failure.Text += " (signing_secret_file is invalid, so weir uses its previous content)"
+	}
+	return refuseSignature(failure)
+}
+
+// needs reports whether a header is stored whatever Options.Headers says, because the sink signs by it.
+func (v *verifier) needs(header string) bool {
+	return v != nil && (header == storedhttp.VerifiedID || v.scheme.Uses(header))
+}
+
+func refuseSignature(f *signing.Failure) error {
+	return &refusal{status: http.StatusUnauthorized, text: f.Text, signature: f.Cause}
+}
+
+func markUnchecked(err error) error {
+	known, ok := errors.AsType[*refusal](err)
+	if !ok || known.status == http.StatusServiceUnavailable { // that is no fault of the sender
+		return err
+	}
+	return &refusal{status: known.status, text: known.text, signature: unchecked}
+}

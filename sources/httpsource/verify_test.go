@@ -1,0 +1,158 @@
+package httpsource
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/signing"
+)
+
+const event = `{"id": "evt_1"}`
+
+// signed returns the headers for event, in the form that rig.do takes.
+func signed(t *testing.T, scheme, secret string, more ...string) []string {
+	t.Helper()
+	signer, err := signing.Parse(secret, signing.Named(scheme))
+	if err != nil {
+		t.Fatal(err)
+	}
+	header := http.Header{}
+	signer.Sign(header, "msg_1", time.Now(), []byte(event))
+	for name := range header {
+		more = append(more, name, header.Get(name))
+	}
+	return more
+}
+
+func TestOnlyAValidSignatureIsStored(t *testing.T) {
+	secret := signing.NewSecret()
+	t.Setenv("SECRET", secret)
+	for _, scheme := range signing.Names() {
+		for _, format := range []string{FormatRequest, FormatRecord, FormatLines} {
+			causes := make(chan string, 16)
+			e := start(t, Options{
+				Format: format, SigningScheme: scheme, SigningSecretEnv: "SECRET", MaxBodyBytes: 100,
+				Refused: func(r Refusal) { causes <- r.Signature },
+			})
+			right := func(more ...string) []string { return signed(t, scheme, secret, more...) }
+			large := strings.Repeat("x", 101)
+			for _, c := range []struct {
+				name, method, target, body string
+				header                     []string
+				status                     int
+				cause                      string
+			}{
+				{"genuine", "POST", "/", event, right(), 200, ""},
+				{"through a proxy", "POST", "/", event, right("Host", "hooks.example"), 200, ""},
+				{"compressed", "POST", "/", gzipped(t, event), right("Content-Encoding", "gzip"), 200, ""},
+				{"another secret", "POST", "/", event, signed(t, scheme, signing.NewSecret()), 401, "mismatch"},
+				{"another body", "POST", "/", event + "\n", right(), 401, "mismatch"},
+				{"no body", "DELETE", "/", "", right(), 401, "mismatch"},
+				{"unsigned", "POST", "/health", event, nil, 401, "missing"},
+				{"a web page", "POST", "/", event, []string{"Origin", "null"}, 401, "missing"},
+				{"a challenge", "GET", "/?challenge=1", "", nil, 401, "missing"},
+				{"a probe of Splunk", "POST", splunkPath + "/ack", "{}", nil, 401, "missing"},
+				{"too large", "POST", "/", large, right(), 413, "unchecked"},
+				{"too large inside", "POST", "/", gzipped(t, large), right("Content-Encoding", "gzip"), 413, "unchecked"},
+				{"genuine, but not storable", "GET", "/", event, right(), 405, ""},
+			} {
+				got := e.do(c.method, c.target, c.body, c.header...)
+				stored := len(e.log.take())
+				if got.status != c.status || (stored > 0) != (c.status == 200) {
+					t.Fatalf("%s, %s, %s: %d %s, with %d records", scheme, format, c.name, got.status, got.body, stored)
+				}
+				if c.status != 200 && <-causes != c.cause {
+					t.Errorf("%s, %s, %s: the cause is not %q", scheme, format, c.name, c.cause)
+				}
+			}
+			if got := e.do("GET", "/health", ""); got.status != 200 || e.src.Stats().MemoryBytes != 0 {
+				t.Errorf("%s, %s: the health check got %d, with %+v", scheme, format, got.status, e.src.Stats())
+			}
+		}
+	}
+}
+
+func TestASignatureDoesNotReplaceTheToken(t *testing.T) {
+	t.Setenv("SECRET", "s")
+	e := start(t, Options{SigningScheme: "github", SigningSecretEnv: "SECRET", TokenEnv: "SECRET"})
+	for token, want := range map[string]int{"Bearer s": 200, "": 401} {
+		if got := e.do("POST", "/", event, signed(t, "github", "s", "Authorization", token)...); got.status != want {
+			t.Errorf("%q: got %d, want %d", token, got.status, want)
+		}
+	}
+}
+
+func TestOnlyTheSourceMarksAnIDAsVerified(t *testing.T) {
+	secret := signing.NewSecret()
+	t.Setenv("SECRET", secret)
+	for _, c := range []struct {
+		o    Options
+		want string
+	}{
+		{Options{}, ""},
+		{Options{SigningSecretEnv: "SECRET", SigningScheme: "stripe"}, ""},
+		{Options{SigningSecretEnv: "SECRET"}, "msg_1"},
+		{Options{SigningSecretEnv: "SECRET", Headers: []string{"User-Agent"}}, "msg_1"},
+	} {
+		e := start(t, c.o)
+		e.do("POST", "/", event, signed(t, c.o.SigningScheme, secret, storedhttp.VerifiedID, "chosen")...)
+		r, err := storedhttp.Decode([]byte(e.log.take()[0]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, failure := signing.Named(c.o.SigningScheme).Claim(r.Header)
+		if r.Header.Get(storedhttp.VerifiedID) != c.want || failure != nil || string(r.Body) != event {
+			t.Errorf("%+v: stored %+v", c.o, r)
+		}
+	}
+}
+
+func TestARotationAppliesToTheNextRequest(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "secret")
+	write := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("old words")
+	e := start(t, Options{SigningScheme: "github", SigningSecretFile: file})
+	for _, step := range []struct {
+		text      string
+		old, next int
+	}{
+		{"old words", 200, 401},
+		{"\ufeffold words \r\n\r\nnext\r\n", 200, 200},
+		{"next\n", 401, 200},
+		{"\n", 401, 200},
+	} {
+		write(step.text)
+		for secret, want := range map[string]int{"old words": step.old, "next": step.next, "old": 401} {
+			if got := e.do("POST", "/", event, signed(t, "github", secret)...); got.status != want {
+				t.Errorf("%q, signed with %q: got %d, want %d", step.text, secret, got.status, want)
+			}
+		}
+	}
+}
+
+func TestSigningOptionsAreChecked(t *testing.T) {
+	t.Setenv("SECRET", "no base64!")
+	for want, o := range map[string]Options{
+		"signing_scheme: needs":        {SigningScheme: "standard"},
+		`signing_scheme: "slack"`:      {SigningScheme: "slack", SigningSecretEnv: "SECRET"},
+		"signing_secret_env: secret 1": {SigningSecretEnv: "SECRET"},
+		"signing_secret_file: ":        {SigningSecretFile: filepath.Join(t.TempDir(), "missing")},
+	} {
+		o.Listen = "127.0.0.1:0"
+		if _, err := New(o, nil); err == nil || !strings.Contains(err.Error(), "source.http."+want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	if err := (&Options{Listen: ":8001", SigningSecretFile: "secret"}).Check(); err != nil {
+		t.Errorf("a signature does not count as authentication: %v", err)
+	}
+}
