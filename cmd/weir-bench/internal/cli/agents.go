@@ -30,13 +30,16 @@ func newAgents() *cobra.Command {
 	a.caseFlags(cmd)
 	other := cmd.Flags().String("other", "", "another weir binary to compare")
 	part := cmd.Flags().String("part", "rates", "rates, quiet (fixed low rates), distance (against settings that "+
-		"are tuned by hand) or growth (ten times the files, backlog, senders and sinks)")
+		"are tuned by hand), growth (ten times the files, backlog, senders and sinks) or webhooks (the HTTP source "+
+		"with and without verification)")
 	cmd.Flags().IntVar(&a.lines, "lines", 1_000_000, "lines in a file that is read as a backlog")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		add := map[string]func(){"rates": a.rates, "quiet": a.quiet, "distance": a.distance, "growth": a.growth}[*part]
+		add := map[string]func(){
+			"rates": a.rates, "quiet": a.quiet, "distance": a.distance, "growth": a.growth, "webhooks": a.webhooks,
+		}[*part]
 		self, err := os.Executable()
 		if add == nil {
-			err = fmt.Errorf("--part %q: use rates, quiet, distance or growth", *part)
+			err = fmt.Errorf("--part %q: use rates, quiet, distance, growth or webhooks", *part)
 		}
 		if err != nil {
 			return err
