@@ -10,6 +10,9 @@ import (
 // checkInterval is how often the file is checked. A system call for each request would cost more than its signature.
 const checkInterval = time.Second
 
+// revocationDelay is how long a removed secret may still verify a request.
+const revocationDelay = 10 * time.Millisecond
+
 // Source follows the secrets in a file or a variable. It is safe for concurrent use.
 type Source struct {
 	live *secret.Live[*Signer]
@@ -23,8 +26,8 @@ type check struct {
 	at     time.Time
 }
 
-// Live returns the signer for the secrets as they are at each use, so a revoked secret is invalid at once.
-func Live(from secret.Text, scheme *Scheme) *secret.Live[*Signer] {
+// Follow reads the secrets, and returns their source.
+func Follow(from secret.Text, scheme *Scheme) (*Source, error) {
 	load := func() (*Signer, error) {
 		text, err := from.Read()
 		if err != nil {
@@ -32,12 +35,7 @@ func Live(from secret.Text, scheme *Scheme) *secret.Live[*Signer] {
 		}
 		return Parse(text, scheme)
 	}
-	return secret.Follow(load, from.File)
-}
-
-// Follow reads the secrets, and returns their source.
-func Follow(from secret.Text, scheme *Scheme) (*Source, error) {
-	s := &Source{live: Live(from, scheme)}
+	s := &Source{live: secret.Follow(load, from.File)}
 	if _, err := s.Reload(); err != nil {
 		return nil, err
 	}
@@ -45,9 +43,29 @@ func Follow(from secret.Text, scheme *Scheme) (*Source, error) {
 }
 
 // Signer returns the current signer. While the file is invalid, it returns the last good one together with the error.
-func (s *Source) Signer() (*Signer, error) {
+func (s *Source) Signer() (*Signer, error) { return s.checkedWithin(checkInterval) }
+
+// Verify is Signer.Verify for the current secrets. It refuses no request before it has checked the file, because some
+// senders never retry.
+func (s *Source) Verify(c Claim, body []byte, now time.Time) *Failure {
+	signer, _ := s.checkedWithin(revocationDelay) // the last good secrets stay valid
+	failure := signer.Verify(c, body, now)
+	if failure == nil {
+		return nil
+	}
+	latest, err := s.Reload()
+	if latest != signer {
+		return latest.Verify(c, body, now)
+	}
+	if err != nil { // the sender must not see the path in it
+		failure.Text += " (signing_secret_file is invalid, so weir uses its previous content)"
+	}
+	return failure
+}
+
+func (s *Source) checkedWithin(interval time.Duration) (*Signer, error) {
 	last := s.last.Load()
-	if time.Since(last.at) < checkInterval {
+	if time.Since(last.at) < interval {
 		return last.signer, last.err
 	}
 	return s.Reload()

@@ -2,10 +2,14 @@ package signing_test
 
 import (
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/signing"
 )
 
@@ -85,6 +89,33 @@ func TestBothDirectionsAgreeWithTheProviders(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestANewSecretVerifiesAtOnceAndARemovedOneSoonFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "secret")
+		write := func(text string) {
+			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		write(paddedSecret)
+		stripe := signing.Named("stripe")
+		source, err := signing.Follow(secret.Text{File: file}, stripe)
+		if err != nil {
+			t.Fatal(err)
+		}
+		claim, _ := stripe.Claim(headerOf(fromStripe))
+		write(shortestSecret)
+		if failure := source.Verify(claim, []byte(signedBody), time.Unix(signedAt, 0)); failure != nil {
+			t.Errorf("the new secret: %v", failure)
+		}
+		write(paddedSecret)
+		<-time.After(10 * time.Millisecond)
+		if source.Verify(claim, []byte(signedBody), time.Unix(signedAt, 0)) == nil {
+			t.Error("the removed secret still verifies")
+		}
+	})
 }
 
 func TestACommentDoesNotBecomeASecret(t *testing.T) {

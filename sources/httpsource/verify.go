@@ -34,7 +34,7 @@ func (o *Options) checkSigning(f *setting.Faults) {
 // verifier checks the signatures of a source's requests.
 type verifier struct {
 	scheme  *signing.Scheme
-	secrets *secret.Live[*signing.Signer]
+	secrets *signing.Source
 }
 
 // openVerifier reads the secrets. It returns nil if the source verifies nothing.
@@ -43,11 +43,11 @@ func (o *Options) openVerifier() (*verifier, error) {
 		return nil, nil
 	}
 	scheme := signing.Named(o.SigningScheme)
-	v := &verifier{scheme: scheme, secrets: signing.Live(o.signingSecret(), scheme)}
-	if _, err := v.secrets.Get(); err != nil {
+	secrets, err := signing.Follow(o.signingSecret(), scheme)
+	if err != nil {
 		return nil, fmt.Errorf("source.http.%s: %w", signing.SettingOf(o.signingSecret()), err)
 	}
-	return v, nil
+	return &verifier{scheme: scheme, secrets: secrets}, nil
 }
 
 // serveWebhook is serve for a source that verifies. Such a source is public, so it imitates no server's probes.
@@ -92,15 +92,10 @@ func (s *Source) verify(claim signing.Claim, body []byte, encoding string) error
 	if err != nil {
 		return markUnchecked(err)
 	}
-	signer, fileErr := s.verifier.secrets.Get() // the last good secrets stay valid
-	failure := signer.Verify(claim, content, time.Now())
-	if failure == nil {
-		return nil
+	if failure := s.verifier.secrets.Verify(claim, content, time.Now()); failure != nil {
+		return refuseSignature(failure)
 	}
-	if fileErr != nil { // the sender must not see the path in it
-		failure.Text += " (signing_secret_file is invalid, so weir uses its previous content)"
-	}
-	return refuseSignature(failure)
+	return nil
 }
 
 // needs reports whether a header is stored whatever Options.Headers says, because the sink signs by it.

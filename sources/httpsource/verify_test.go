@@ -112,7 +112,7 @@ func TestOnlyTheSourceMarksAnIDAsVerified(t *testing.T) {
 	}
 }
 
-func TestARotationAppliesToTheNextRequest(t *testing.T) {
+func TestSecretsRotateWithoutAReload(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
 	write := func(text string) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -131,7 +131,9 @@ func TestARotationAppliesToTheNextRequest(t *testing.T) {
 		{"\n", 401, 200},
 	} {
 		write(step.text)
-		for secret, want := range map[string]int{"old words": step.old, "next": step.next, "old": 401} {
+		wants := map[string]int{"next": step.next, "old": 401, "old words": step.old}
+		for _, secret := range []string{"next", "old", "old words"} { // a refusal makes the source check its file
+			want := wants[secret]
 			if got := e.do("POST", "/", event, signed(t, "github", secret)...); got.status != want {
 				t.Errorf("%q, signed with %q: got %d, want %d", step.text, secret, got.status, want)
 			}

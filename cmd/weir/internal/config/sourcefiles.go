@@ -44,7 +44,7 @@ func trySigningSecrets(o *httpsource.Options) error {
 	if !from.Set() || isPipe(from.File) {
 		return nil
 	}
-	if _, err := signing.Live(from, signing.Named(o.SigningScheme)).Get(); err != nil {
+	if _, err := signing.Follow(from, signing.Named(o.SigningScheme)); err != nil {
 		return fmt.Errorf("%s: %w", signing.SettingOf(from), err)
 	}
 	return nil

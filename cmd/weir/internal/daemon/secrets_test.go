@@ -127,7 +127,7 @@ func TestEverySecretCanBeRotated(t *testing.T) {
 			name, inSection := strings.CutPrefix(v.Key, r.section+".")
 			return inSection && strings.Contains(";"+r.settings, ";"+name+"=")
 		})
-		// A sender does not present this one: see TestARotationAppliesToTheNextRequest.
+		// A sender does not present this one: see TestSecretsRotateWithoutAReload.
 		rotated = rotated || v.Key == "source.http.signing_secret_file"
 		rotated = rotated || v.Key == "sink.http.signing_secret_file" // no server receives it; see webhooks_test.go
 		if !rotated && v.Key != "wab.key_file" {                      // the log's keys change only by a reload, which may refuse them
