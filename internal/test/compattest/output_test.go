@@ -53,6 +53,7 @@ func (o *output) oneSink() {
 	dir, address := o.t.TempDir(), testaddr.Reserve(o.t)
 	w := launchtest.NewWeir(o.t, filepath.Join(dir, "data"), "WEIR_SINK_URL=http://"+address,
 		"WEIR_SOURCE_HTTP_LISTEN="+filepath.Join(dir, "s"), "WEIR_SOURCE_HTTP_FORMAT=lines",
+		"WEIR_SOURCE_HTTP_SIGNING_SCHEME=github", "WEIR_SOURCE_HTTP_SIGNING_SECRET_ENV=SECRET", "SECRET=any",
 		"WEIR_WAB_SEGMENT_BYTES=1MiB")
 	received := filepath.Join(dir, "received")
 	receiver := launchtest.Start(o.t, w.Command("receive", "--listen", address, "--out", received))
