@@ -10,6 +10,9 @@ import (
 // acceptDelay follows a failed accept, as when the process has no file descriptors left.
 const acceptDelay = 100 * time.Millisecond
 
+// fullWarningInterval is the least time between the warnings that an endpoint has reached MaxPeers.
+const fullWarningInterval = time.Minute
+
 // Bind accepts peers at tcp://HOST:PORT, ipc://PATH or inproc://NAME. The host * means every interface, and the port
 // * or 0 any free port. It returns the endpoint that was bound, with that port.
 func (s *socket) Bind(endpoint string) (string, error) {
@@ -21,7 +24,7 @@ func (s *socket) Bind(endpoint string) (string, error) {
 }
 
 func (s *socket) bind(endpoint string) (string, error) {
-	local, err := parseEndpoint(endpoint, s.options.Context)
+	local, err := parseEndpoint(endpoint, &s.options)
 	if err != nil {
 		return "", err
 	}
@@ -38,32 +41,38 @@ func (s *socket) bind(endpoint string) (string, error) {
 		_ = l.Close() // it has accepted nothing
 		return "", ErrClosed
 	}
-	s.endpoints++
-	s.tasks.Go(func() { s.accept(l, log) })
-	s.tasks.Go(func() {
-		<-s.lifetime.Done()
+	a := &attachment{names: []string{endpoint, local.String()}, isBound: true}
+	s.addAttachmentLocked(a)
+	s.spawn(a, func() { s.accept(a, l, log) })
+	s.spawn(a, func() {
+		<-a.lifetime.Done()
 		_ = l.Close() // nothing is pending on a listener
 	})
 	return local.String(), nil
 }
 
-func (s *socket) accept(l net.Listener, log *slog.Logger) {
+func (s *socket) accept(a *attachment, l net.Listener, log *slog.Logger) {
 	slots := make(chan struct{}, s.options.MaxPeers)
+	var warned time.Time
 	for {
+		if len(slots) == cap(slots) && time.Since(warned) >= fullWarningInterval {
+			warned = time.Now()
+			log.Warn("zmq: an endpoint has reached Options.MaxPeers, so further peers wait", "peers", cap(slots))
+		}
 		select {
 		case slots <- struct{}{}:
-		case <-s.lifetime.Done():
+		case <-a.lifetime.Done():
 			return
 		}
 		conn, err := l.Accept()
 		if err == nil {
-			s.tasks.Go(func() {
-				s.serve(conn, log)
+			s.spawn(a, func() {
+				s.serve(a, conn, log)
 				<-slots
 			})
 			continue
 		}
-		if s.lifetime.Err() != nil {
+		if a.lifetime.Err() != nil {
 			return
 		}
 		<-slots
@@ -74,14 +83,14 @@ func (s *socket) accept(l net.Listener, log *slog.Logger) {
 
 // serve talks to a peer that has connected. It returns only when the application has received the peer's last
 // message, so that MaxPeers also bounds the queues of peers that have left.
-func (s *socket) serve(conn net.Conn, log *slog.Logger) {
+func (s *socket) serve(a *attachment, conn net.Conn, log *slog.Logger) {
 	in := new(inbox)
-	peer := &session{socket: s, pipe: s.newPipe(in), accepted: true, log: log.With("peer", conn.RemoteAddr())}
+	peer := &session{socket: s, pipe: s.newPipe(a, in), accepted: true, log: log.With("peer", conn.RemoteAddr())}
 	_ = peer.run(conn) // it logs the error
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for in.length > 0 && s.lifetime.Err() == nil {
-		s.waitLocked(s.lifetime, &in.drained)
+	for in.length > 0 && a.lifetime.Err() == nil {
+		s.waitLocked(a.lifetime, &in.drained)
 	}
 }

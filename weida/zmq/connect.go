@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"net"
 	"time"
 )
 
@@ -22,7 +23,7 @@ func (s *socket) Connect(endpoint string) error {
 }
 
 func (s *socket) connect(endpoint string) error {
-	target, err := parseEndpoint(endpoint, s.options.Context)
+	target, err := parseEndpoint(endpoint, &s.options)
 	if err != nil {
 		return err
 	}
@@ -30,26 +31,28 @@ func (s *socket) connect(endpoint string) error {
 		return errors.New("only Bind takes * or port 0; name the peer's host and port")
 	}
 	d := &dialer{socket: s, target: target, log: s.options.Logger.With("socket", s.kind, "endpoint", endpoint)}
+	d.origin = &attachment{names: []string{endpoint}}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isClosed {
 		return ErrClosed
 	}
-	if s.kind.queuesAhead() {
-		d.pipe = s.newPipe(&d.in)
+	if s.kind.queuesAhead() && !s.options.Immediate {
+		d.pipe = s.newPipe(d.origin, &d.in)
 		if err := s.addPipeLocked(d.pipe); err != nil {
 			return err
 		}
 	}
-	s.endpoints++
-	s.tasks.Go(d.run)
+	s.addAttachmentLocked(d.origin)
+	s.spawn(d.origin, d.run)
 	return nil
 }
 
 // dialer keeps a socket connected to one endpoint.
 type dialer struct {
 	socket *socket
+	origin *attachment
 	target endpoint
 	log    *slog.Logger
 	in     inbox // shared by all its connections, which bounds it however often the peer comes and goes
@@ -60,18 +63,18 @@ func (d *dialer) run() {
 	shortest := d.socket.options.ReconnectInterval
 	delay := shortest
 	for {
-		shookHands, err := d.converse()
+		backsOff, err := d.converse()
 		if errors.Is(err, ErrRefused) {
 			d.finish(fmt.Errorf("connect to %q: %w", d.target.String(), err))
 			return
 		}
-		if shookHands {
+		if !backsOff {
 			delay = shortest
 		}
 		jitter := rand.N(delay/4 + 1) // so that the peers of a restarted server do not return together
 		select {
 		case <-time.After(delay + jitter):
-		case <-d.socket.lifetime.Done():
+		case <-d.origin.lifetime.Done():
 			d.finish(nil)
 			return
 		}
@@ -79,21 +82,23 @@ func (d *dialer) run() {
 	}
 }
 
-// converse makes one connection, and returns when it has ended.
-func (d *dialer) converse() (shookHands bool, err error) {
-	ctx, cancel := context.WithTimeout(d.socket.lifetime, d.socket.options.HandshakeTimeout)
+// converse makes one connection, and returns when it has ended. Only an attempt that has cost a server some work calls
+// for a backoff. A refused one is cheap, and a subscriber misses messages for as long as it waits.
+func (d *dialer) converse() (backsOff bool, err error) {
+	ctx, cancel := context.WithTimeout(d.origin.lifetime, d.socket.options.HandshakeTimeout)
 	conn, err := d.target.dial(ctx)
 	cancel()
 	if err != nil {
 		d.log.Debug("zmq: cannot connect", "error", err)
-		return false, err
+		_, isLookup := errors.AsType[*net.DNSError](err)
+		return isLookup, err
 	}
 	s := &session{socket: d.socket, pipe: d.pipe, keepsPipe: d.pipe != nil, log: d.log}
 	if !s.keepsPipe {
-		s.pipe = d.socket.newPipe(&d.in)
+		s.pipe = d.socket.newPipe(d.origin, &d.in)
 	}
 	err = s.run(conn)
-	return s.shookHands, err
+	return !s.shookHands, err
 }
 
 func (d *dialer) finish(refusal error) {
@@ -104,10 +109,9 @@ func (d *dialer) finish(refusal error) {
 		unsent = s.removePipeLocked(d.pipe)
 		s.pattern.disconnectedLocked(d.pipe)
 	}
-	s.endpoints--
+	s.removeAttachmentLocked(d.origin)
 	s.refusal = refusal
-	s.readable.fire()
-	s.writable.fire()
 	s.mu.Unlock()
-	s.logDiscarded(d.log, unsent)
+	d.origin.logDiscarded(d.log, unsent)
+	d.origin.end()
 }

@@ -16,16 +16,20 @@ type endpoint struct {
 	transport string // tcp, ipc or inproc
 	address   string
 	context   *Context
+	tcp       string // the network for package net: tcp or tcp4
 }
 
-func parseEndpoint(text string, c *Context) (endpoint, error) {
+func parseEndpoint(text string, o *Options) (endpoint, error) {
 	transport, address, _ := strings.Cut(text, "://")
-	e := endpoint{transport: transport, address: address, context: c}
+	e := endpoint{transport: transport, address: address, context: o.Context, tcp: "tcp"}
+	if o.IPv4Only {
+		e.tcp = "tcp4"
+	}
 	isKnown := transport == "tcp" || transport == "ipc" || transport == "inproc"
 	if !isKnown || address == "" {
 		return e, errors.New("an endpoint is tcp://HOST:PORT, ipc://PATH or inproc://NAME")
 	}
-	if transport == "inproc" && c == nil {
+	if transport == "inproc" && o.Context == nil {
 		return e, errors.New("an inproc endpoint needs Options.Context, the same one for both sockets")
 	}
 	if transport != "tcp" {
@@ -39,6 +43,9 @@ func parseEndpoint(text string, c *Context) (endpoint, error) {
 	_, portErr := strconv.ParseUint(port, 10, 16)
 	if err != nil || portErr != nil || host == "" {
 		return e, errors.New("a TCP endpoint is tcp://HOST:PORT, with a port of up to 65535")
+	}
+	if o.IPv4Only && strings.Contains(host, ":") {
+		return e, errors.New("the address is IPv6, but Options.IPv4Only is set")
 	}
 	if host == "*" {
 		host = ""
@@ -62,7 +69,7 @@ func (e endpoint) dial(ctx context.Context) (net.Conn, error) {
 	case "ipc":
 		return new(net.Dialer).DialContext(ctx, "unix", e.address)
 	default:
-		return new(net.Dialer).DialContext(ctx, "tcp", e.address)
+		return new(net.Dialer).DialContext(ctx, e.tcp, e.address)
 	}
 }
 
@@ -76,7 +83,7 @@ func (e endpoint) listen(ctx context.Context) (net.Listener, error) {
 		}
 		return new(net.ListenConfig).Listen(ctx, "unix", e.address)
 	default:
-		return new(net.ListenConfig).Listen(ctx, "tcp", e.address)
+		return new(net.ListenConfig).Listen(ctx, e.tcp, e.address)
 	}
 }
 

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -17,18 +16,25 @@ import (
 	"time"
 )
 
-// startLibzmq starts the program that has libzmq's sockets. .ci/install sinks installs its pyzmq.
-func startLibzmq(t *testing.T) library {
+// findPyzmq returns the Python in which .ci/install sinks installs pyzmq.
+func findPyzmq(t *testing.T) string {
 	cache, err := os.UserCacheDir()
 	must(t, err)
 	python := filepath.Join(cache, "weir", "senders", "bin", "python")
 	if err := exec.Command(python, "-c", "import zmq").Run(); err != nil && os.Getenv("CI") != "true" {
 		t.Skipf("left out: pyzmq is missing (make sinks-servers): %v", err)
 	}
+	return python
+}
+
+// startLibzmq starts the program that has libzmq's sockets.
+func startLibzmq(t *testing.T) library { return startPyzmq(t, findPyzmq(t)) }
+
+func startPyzmq(t *testing.T, python string) library {
 	path := socketPath(t)
 	cmd := exec.Command(python, "testdata/libzmq.py", path)
 	cmd.Stderr = os.Stderr
-	_, err = cmd.StdinPipe()
+	_, err := cmd.StdinPipe()
 	must(t, err)
 	out, err := cmd.StdoutPipe()
 	must(t, err)
@@ -45,7 +51,7 @@ func startLibzmq(t *testing.T) library {
 		conn, err := net.Dial("unix", path)
 		must(t, err)
 		t.Cleanup(func() { must(t, conn.Close()) })
-		f := &foreign{t: t, calls: json.NewEncoder(conn), answers: json.NewDecoder(conn)}
+		f := &foreign{t: t, process: cmd.Process, calls: json.NewEncoder(conn), answers: json.NewDecoder(conn)}
 		must(t, f.calls.Encode(r))
 		return f
 	}
@@ -54,6 +60,7 @@ func startLibzmq(t *testing.T) library {
 // foreign is a socket of libzmq.
 type foreign struct {
 	t       *testing.T
+	process *os.Process
 	calls   *json.Encoder
 	answers *json.Decoder
 }
@@ -101,11 +108,6 @@ func (f *foreign) receive(timeout time.Duration) (frames [][]byte, err error) {
 func (f *foreign) awaitPeers(connections, ends int) {
 	f.do("await_event", "HANDSHAKE_SUCCEEDED", connections)
 	f.do("await_event", "DISCONNECTED", ends)
-}
-
-// ownAddress has a loopback address that nothing else uses, so that its port stays free while a peer restarts.
-func ownAddress() string {
-	return fmt.Sprintf("tcp://127.%d.%d.%d:*", 1+rand.N(250), rand.N(250), 1+rand.N(250))
 }
 
 func TestLibzmqMatrix(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/weida/zmq/internal/zmtp"
@@ -34,6 +35,8 @@ type link struct {
 	in     *bufio.Reader
 	frames [][]byte // of the message that is being read
 	size   uint64   // of those frames
+
+	written int64 // bytes; it belongs to the writer
 }
 
 func newLink(conn net.Conn, k kind, o *Options) *link {
@@ -50,7 +53,27 @@ func (l *link) write(frames []byte) error {
 			return err
 		}
 	}
-	_, err := l.conn.Write(frames)
+	n, err := l.conn.Write(frames)
+	l.written += int64(n)
+	return err
+}
+
+func (l *link) writeBatch(b *batch) error {
+	if len(b.shared) == 0 {
+		return l.write(b.frames)
+	}
+	parts := net.Buffers(b.parts())
+	if l.cipher != nil {
+		for i, part := range parts {
+			sealed, err := l.cipher.SealFrames(nil, part)
+			if err != nil {
+				return err
+			}
+			parts[i] = sealed
+		}
+	}
+	n, err := parts.WriteTo(l.conn)
+	l.written += n
 	return err
 }
 
@@ -209,6 +232,16 @@ type watchedReader struct {
 	timeout     time.Duration // of this socket's heartbeats, or 0
 	ttl         time.Duration // from the peer's last PING, or 0
 	hasDeadline bool
+
+	readBegan atomic.Pointer[time.Time] // nil between reads, and without a timeout
+}
+
+// idle returns how long the current read has waited. Any goroutine may call it.
+func (w *watchedReader) idle() time.Duration {
+	if began := w.readBegan.Load(); began != nil {
+		return time.Since(*began)
+	}
+	return 0
 }
 
 func (w *watchedReader) Read(p []byte) (int, error) {
@@ -223,6 +256,11 @@ func (w *watchedReader) Read(p []byte) (int, error) {
 		_ = w.conn.SetReadDeadline(time.Time{})
 	}
 	w.hasDeadline = limit != 0
+	if w.timeout != 0 {
+		now := time.Now()
+		w.readBegan.Store(&now)
+		defer w.readBegan.Store(nil)
+	}
 
 	n, err := w.conn.Read(p)
 	if w.hasDeadline && errors.Is(err, os.ErrDeadlineExceeded) {

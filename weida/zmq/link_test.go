@@ -96,6 +96,7 @@ func TestAnOlderPeerIsNotPinged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pull, output := rawPeer(t, "PULL", Options{HeartbeatInterval: time.Second}, greeting(0, "NULL")+ready("PUSH"))
 		<-time.After(time.Minute)
+		pull.awaitWarning("gets no heartbeats")
 		pull.await("no end", func() bool { return pull.ends == 0 })
 		pull.close()
 		if got := <-output; got != hello("PULL") {

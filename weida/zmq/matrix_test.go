@@ -1,6 +1,7 @@
 package zmq
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ type role struct {
 	// A client sends these, and a server demands them.
 	Username, Password string
 	Keys               keys
+	tuning
 }
 
 type keys struct{ ServerPublic, ServerSecret, ClientPublic, ClientSecret string }
@@ -51,7 +53,14 @@ func newKeys() (k keys) {
 }
 
 func (r role) options() Options {
-	o := Options{Identity: r.Identity, Linger: patience}
+	o := Options{
+		Identity: r.Identity, Linger: cmp.Or(r.Linger, patience),
+		SendHighWaterMark: r.SendQueue, ReceiveHighWaterMark: r.ReceiveQueue,
+	}
+	if r.Heartbeat > 0 {
+		o.HeartbeatInterval = r.Heartbeat
+		o.HeartbeatTimeout = cmp.Or(r.HeartbeatTimeout, patience)
+	}
 	switch {
 	case r.Mechanism == "PLAIN" && r.IsServer:
 		o.Security = PlainServer()

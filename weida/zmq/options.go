@@ -36,21 +36,38 @@ type Options struct {
 
 	// HandshakeTimeout limits connecting, and then the handshake, 10 s by default.
 	HandshakeTimeout time.Duration
-	// ReconnectInterval is the first delay before connecting again, 100 ms by default. With each failure, it
-	// doubles, up to 32 times this value.
+	// ReconnectInterval is the delay before connecting again, 100 ms by default. With each failed handshake or name
+	// lookup, it doubles, up to 32 times this value.
 	ReconnectInterval time.Duration
 	// HeartbeatInterval is the time between PINGs. By default, the socket answers PINGs but sends none. A peer whose
-	// receive queue is full does not see a PING, so give both sides an interval.
+	// receive queue is full does not see a PING, so give both sides the same interval.
 	HeartbeatInterval time.Duration
 	// HeartbeatTimeout closes a connection that is silent for this long, three intervals by default.
 	HeartbeatTimeout time.Duration
-	// Linger is how long Close waits for queued messages to be sent, 5 s by default. If it is negative, Close does
-	// not wait.
+	// Linger is how long Close, Disconnect and Unbind wait for the peers to read what was sent, 5 s by default. If it
+	// is negative, they do not wait.
 	Linger time.Duration
 
-	// Logger gets a warning for each refused peer, protocol error and discarded queue. Connections that fail or end
-	// in the usual ways are logged at the debug level. The default is slog.Default().
+	// Logger gets a warning for each refused peer, protocol error and loss of messages. Connections that fail or
+	// end in the usual ways are logged at the debug level. The default is slog.Default().
 	Logger *slog.Logger
+
+	// Immediate queues messages only for peers that are connected, like ZMQ_IMMEDIATE. A peer's queue then ends with
+	// its connection.
+	Immediate bool
+	// IPv4Only keeps TCP endpoints from using IPv6. Without it, binding * or 0.0.0.0 accepts both versions.
+	IPv4Only bool
+	// Handover makes a ROUTER give an identity that is in use to the newer connection, together with the messages that
+	// are queued for it. The older connection stays open, under an identity that the ROUTER chooses.
+	Handover bool
+	// Verbose makes an XPUB receive every subscription, not only the first for each prefix. It makes a SUB or XSUB
+	// send every subscription.
+	Verbose bool
+	// VerboseUnsubscribe makes an XPUB receive each peer's cancellation, not only the last for each prefix.
+	VerboseUnsubscribe bool
+	// HeartbeatOlderPeers extends HeartbeatInterval to peers that announce ZMTP 3.0, which has no PING. JeroMQ answers
+	// PINGs nevertheless. A peer that does not is disconnected whenever it is idle.
+	HeartbeatOlderPeers bool
 }
 
 // The limits that have no option.

@@ -82,6 +82,32 @@ const (
 type batch struct {
 	frames   []byte
 	messages int
+
+	shared      []sharedMessage
+	sharedBytes int
+}
+
+// sharedMessage is an encoded message that the batches of several peers refer to. Nobody changes it.
+type sharedMessage struct {
+	frames []byte
+	offset int // its place among the batch's own frames
+}
+
+// parts returns the batch's own frames and its shared messages, in the order of sending.
+func (b *batch) parts() [][]byte {
+	parts := make([][]byte, 0, len(b.shared)+1)
+	start := 0
+	for _, m := range b.shared {
+		if m.offset > start {
+			parts = append(parts, b.frames[start:m.offset])
+			start = m.offset
+		}
+		parts = append(parts, m.frames)
+	}
+	if len(b.frames) > start {
+		parts = append(parts, b.frames[start:])
+	}
+	return parts
 }
 
 // outbox has the messages for one peer that have not been written.
@@ -100,6 +126,26 @@ func (o *outbox) addMessage(envelope, frames [][]byte) {
 	o.filled.fire()
 }
 
+// addShared adds an encoded message without copying it.
+func (o *outbox) addShared(frames []byte) {
+	b := o.openBatch()
+	b.shared = append(b.shared, sharedMessage{frames: frames, offset: len(b.frames)})
+	b.sharedBytes += len(frames)
+	b.messages++
+	o.messages++
+	o.filled.fire()
+}
+
+// takeOver moves the messages of another outbox to this one.
+func (o *outbox) takeOver(other *outbox) {
+	for other.batches.length > 0 {
+		b := other.take()
+		o.batches.push(b)
+		o.messages += b.messages
+	}
+	o.filled.fire()
+}
+
 // addFrames adds encoded frames that do not count as a message.
 func (o *outbox) addFrames(frames []byte) {
 	b := o.openBatch()
@@ -110,7 +156,7 @@ func (o *outbox) addFrames(frames []byte) {
 func (o *outbox) openBatch() *batch {
 	if o.batches.length > 0 {
 		last := *o.batches.at(o.batches.length - 1)
-		if len(last.frames) < batchBytes {
+		if len(last.frames)+last.sharedBytes < batchBytes {
 			return last
 		}
 	}
@@ -135,7 +181,8 @@ func (o *outbox) take() *batch {
 // recycle takes back a batch that has been written. It does not need the mutex.
 func (o *outbox) recycle(b *batch) {
 	if cap(b.frames) <= maxPooledBytes {
-		*b = batch{frames: b.frames[:0]}
+		clear(b.shared)
+		*b = batch{frames: b.frames[:0], shared: b.shared[:0]}
 		o.pool.Put(b)
 	}
 }

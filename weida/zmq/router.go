@@ -27,7 +27,7 @@ func (s *Dealer) Receive(ctx context.Context) ([][]byte, error) {
 }
 
 // Router addresses each peer by its identity, which is the first frame of each message in either direction (RFC 28).
-// A peer whose identity is in use is turned away until the other has left.
+// A peer whose identity is in use is turned away until the other has left, unless Options.Handover is set.
 type Router struct {
 	socket
 	byIdentity map[string]*pipe
@@ -53,7 +53,7 @@ func (s *Router) Send(ctx context.Context, frames ...[]byte) error {
 		return err
 	}
 	p := s.byIdentity[string(frames[0])]
-	if p == nil || p.isBroken {
+	if p == nil || p.isBroken || s.isClosingLocked(p) {
 		return fmt.Errorf("%w: no peer has the identity %.255q", ErrUnroutable, string(frames[0]))
 	}
 	if !s.hasRoomLocked(p) {
@@ -70,16 +70,30 @@ func (s *Router) Receive(ctx context.Context) ([][]byte, error) {
 
 func (s *Router) connectedLocked(p *pipe, identity string) error {
 	if identity == "" {
-		s.generated++
-		// Identities that begin with a zero byte are reserved for this.
-		identity = string(binary.BigEndian.AppendUint64([]byte{0}, s.generated))
+		identity = s.generateIdentityLocked()
 	}
-	if s.byIdentity[identity] != nil {
-		return fmt.Errorf("another peer has the identity %q", identity)
+	if older := s.byIdentity[identity]; older != nil {
+		isGenerated := identity[0] == 0
+		if !s.options.Handover || isGenerated {
+			return fmt.Errorf("another peer has the identity %q; see Options.Handover", identity)
+		}
+		// If the older connection were closed, a peer that is alive would reconnect and take the identity back.
+		s.nameLocked(older, s.generateIdentityLocked())
+		p.out.takeOver(&older.out)
 	}
+	s.nameLocked(p, identity)
+	return nil
+}
+
+func (s *Router) generateIdentityLocked() string {
+	s.generated++
+	// Identities that begin with a zero byte are reserved for this.
+	return string(binary.BigEndian.AppendUint64([]byte{0}, s.generated))
+}
+
+func (s *Router) nameLocked(p *pipe, identity string) {
 	s.byIdentity[identity] = p
 	s.identities[p] = identity
-	return nil
 }
 
 func (s *Router) receivedLocked(p *pipe, frames [][]byte) error {

@@ -7,13 +7,13 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/weir-agent/weir/weida/zmq/internal/zmtp"
 )
 
-// maxHeartbeatBytes limits the PINGs and PONGs that wait for a peer that does not read.
-const maxHeartbeatBytes = 256
+var errLeftEarly = errors.New("the peer closed the connection before the last message reached it")
 
 // session moves messages between one connection and a pipe.
 type session struct {
@@ -22,32 +22,39 @@ type session struct {
 	link   *link
 	log    *slog.Logger
 
-	accepted   bool // the peer made the connection
-	keepsPipe  bool // the pipe is in the socket before and after the session
-	isAttached bool
-	shookHands bool
+	accepted    bool // the peer made the connection
+	keepsPipe   bool // the pipe is in the socket before and after the session
+	isAttached  bool
+	shookHands  bool
+	hasStalled  bool  // the reader has waited for the application; guarded by the socket's mutex
+	writeErr    error // what stopped the writer
+	messagesEnd int64 // link.written after the last message
 }
 
 // run talks to the peer until the connection or the socket ends, and closes the connection.
 func (s *session) run(conn net.Conn) error {
 	s.link = newLink(conn, s.socket.kind, &s.socket.options)
-	ctx, cancel := context.WithCancel(s.socket.lifetime)
-	context.AfterFunc(ctx, func() { _ = conn.Close() }) // it ends reads and writes
+	ctx, cancel := context.WithCancel(s.pipe.origin.lifetime)
+	stop := context.AfterFunc(s.pipe.origin.lifetime, func() { _ = conn.Close() }) // it ends reads and writes
+	defer stop()
 	var helpers sync.WaitGroup
 
 	err := s.link.handshake(s.accepted, s.attach)
 	if err == nil {
 		s.shookHands = true
 		helpers.Go(func() { s.write(ctx) })
-		if s.socket.options.HeartbeatInterval > 0 && s.link.hasCommands {
+		if s.hasHeartbeat() {
 			s.link.source.timeout = s.socket.options.HeartbeatTimeout
 			helpers.Go(func() { s.ping(ctx) })
+		} else if s.socket.options.HeartbeatInterval > 0 {
+			s.socket.olderPeerWarning.Do(s.warnOfOlderPeer)
 		}
 		err = s.read(ctx)
 	}
 	cancel()
+	_ = conn.SetWriteDeadline(time.Unix(1, 0)) // it ends a write, and fails only if the connection is closed
 	helpers.Wait()
-	s.detach()
+	s.detach(s.failure(err))
 	_ = conn.Close() // so that it is closed when Close returns
 	s.logEnd(err)
 	return err
@@ -58,7 +65,7 @@ func (s *session) logEnd(err error) {
 	isUsual := isNetwork || errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, ErrClosed)
 	// A peer that accepts a connection and then leaves the handshake is probably configured differently.
 	wasTurnedAway := !s.accepted && !s.shookHands && errors.Is(err, io.EOF)
-	if s.socket.lifetime.Err() != nil || isUsual && !wasTurnedAway {
+	if s.pipe.origin.lifetime.Err() != nil || isUsual && !wasTurnedAway {
 		s.log.Debug("zmq: a connection has ended", "error", err)
 		return
 	}
@@ -68,6 +75,9 @@ func (s *session) logEnd(err error) {
 func (s *session) attach(identity string) error {
 	s.socket.mu.Lock()
 	defer s.socket.mu.Unlock()
+	if s.socket.isClosingLocked(s.pipe) && !s.pipe.needsLinger() {
+		return ErrClosed
+	}
 	if !s.keepsPipe {
 		if err := s.socket.addPipeLocked(s.pipe); err != nil {
 			return err
@@ -78,25 +88,61 @@ func (s *session) attach(identity string) error {
 	return s.socket.pattern.connectedLocked(s.pipe, identity)
 }
 
-func (s *session) detach() {
+// failure returns the error that ended the connection, or nil if one side has closed it in good order. A peer that
+// dies or closes with unread input resets the connection, and the kernel reports that to only one read or write.
+func (s *session) failure(readErr error) error {
+	switch {
+	case s.pipe.origin.lifetime.Err() != nil:
+		return nil
+	case errors.Is(s.writeErr, syscall.ECONNRESET):
+		return s.writeErr
+	}
+	for _, orderly := range []error{io.EOF, io.ErrClosedPipe, net.ErrClosed, ErrClosed} {
+		if errors.Is(readErr, orderly) {
+			return s.checkArrival()
+		}
+	}
+	return readErr
+}
+
+// checkArrival finds messages that have crossed the peer's orderly end on the network.
+func (s *session) checkArrival() error {
+	afterMessages := s.link.written - s.messagesEnd + 1 // commands, and the end of the stream
+	if s.messagesEnd > 0 && unacknowledged(s.link.conn) > afterMessages {
+		return errLeftEarly
+	}
+	return nil
+}
+
+func (s *session) detach(failure error) {
 	if !s.isAttached {
 		return
 	}
+	p := s.pipe
 	s.socket.mu.Lock()
-	s.pipe.connection = connection{}
+	mayLoseOutput := failure != nil && p.hasSent && !p.heartbeat.provesRead()
+	mayLoseInput := failure != nil && s.hasStalled
+	if mayLoseOutput {
+		s.socket.lossesLocked(p).failure = failure
+	}
+	p.connection = connection{}
 	unsent := 0
 	if !s.keepsPipe {
-		unsent = s.socket.removePipeLocked(s.pipe)
+		unsent = s.socket.removePipeLocked(p)
 	}
-	s.socket.pattern.disconnectedLocked(s.pipe)
+	s.socket.pattern.disconnectedLocked(p)
 	s.socket.writable.fire()
 	s.socket.mu.Unlock()
-	s.socket.logDiscarded(s.log, unsent)
+
+	p.origin.logDiscarded(s.log, unsent)
+	if mayLoseOutput || mayLoseInput {
+		s.log.Warn("zmq: messages in transit may be lost, because their connection has failed", "error", failure)
+	}
 }
 
-func (s *socket) logDiscarded(log *slog.Logger, messages int) {
-	isReportedByClose := s.lifetime.Err() != nil
-	if messages > 0 && !isReportedByClose {
+func (a *attachment) logDiscarded(log *slog.Logger, messages int) {
+	isReportedToCaller := a.lifetime.Err() != nil
+	if messages > 0 && !isReportedToCaller {
 		log.Warn("zmq: discarded the messages for a peer that has gone", "messages", messages)
 	}
 }
@@ -122,12 +168,9 @@ func (s *session) read(ctx context.Context) error {
 func (s *session) obey(ctx context.Context, command zmtp.Command) error {
 	switch command.Name {
 	case zmtp.Ping:
-		pong, ttl, err := zmtp.AnswerPing(command)
-		if err != nil {
-			return err
-		}
-		s.link.source.ttl = ttl
-		s.queueHeartbeat(pong)
+		return s.receivedPing(command)
+	case zmtp.Pong:
+		s.receivedPong()
 	case zmtp.Subscribe, zmtp.Cancel:
 		if s.socket.kind.publishes() {
 			change := subscription{prefix: string(command.Data), isCancel: command.Name == zmtp.Cancel}
@@ -143,52 +186,48 @@ func (s *session) deliver(ctx context.Context, frames [][]byte) error {
 	socket := s.socket
 	socket.mu.Lock()
 	defer socket.mu.Unlock()
-	if socket.isClosed {
-		return nil // keep reading, to see the peer's end
-	}
-	if err := socket.pattern.receivedLocked(s.pipe, frames); err != nil {
-		return err
+	if !socket.isClosed {
+		if err := socket.pattern.receivedLocked(s.pipe, frames); err != nil {
+			return err
+		}
+		s.pipe.heartbeat.chargeReadAhead(frames)
 	}
 	for _, in := range [...]*inbox{s.pipe.in, &socket.notices} {
-		for in.length >= socket.options.ReceiveHighWaterMark && !socket.isClosed {
+		for s.isFullLocked(in) && !socket.isClosed {
+			if ctx.Err() != nil {
+				return ErrClosed
+			}
+			s.hasStalled = true
 			socket.waitLocked(ctx, &in.drained)
 		}
+	}
+	// A lingering socket reads on, to see the peer's end. Any other leaves its input unread, which tells the peer.
+	if socket.isClosed && !s.pipe.needsLinger() {
+		return ErrClosed
 	}
 	return nil
 }
 
-func (s *session) ping(ctx context.Context) {
-	ticker := time.NewTicker(s.socket.options.HeartbeatInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-			s.queueHeartbeat(zmtp.NewPing())
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (s *session) queueHeartbeat(c zmtp.Command) {
-	s.socket.mu.Lock()
-	defer s.socket.mu.Unlock()
-	if len(s.pipe.heartbeats) < maxHeartbeatBytes {
-		s.pipe.heartbeats = c.Append(s.pipe.heartbeats)
-		s.pipe.out.filled.fire()
-	}
+func (s *session) isFullLocked(in *inbox) bool {
+	return in.length >= s.socket.options.ReceiveHighWaterMark && s.pipe.heartbeat.readAhead == 0
 }
 
 func (s *session) write(ctx context.Context) {
 	for {
 		b := s.nextBatch(ctx)
 		if b == nil {
-			s.closeWrite()
+			if ctx.Err() == nil {
+				s.closeWrite()
+			}
 			return
 		}
-		if err := s.link.write(b.frames); err != nil {
+		if err := s.link.writeBatch(b); err != nil {
+			s.writeErr = err
 			s.abandon(b)
 			return
+		}
+		if b.messages > 0 {
+			s.messagesEnd = s.link.written
 		}
 		s.pipe.out.recycle(b)
 	}
@@ -201,17 +240,23 @@ func (s *session) nextBatch(ctx context.Context) *batch {
 	p := s.pipe
 	for ctx.Err() == nil {
 		switch {
-		case len(p.heartbeats) > 0:
+		case len(p.heartbeat.pending) > 0:
 			b := p.out.newBatch()
-			b.frames = append(b.frames, p.heartbeats...)
-			p.heartbeats = p.heartbeats[:0]
+			b.frames = append(b.frames, p.heartbeat.pending...)
+			p.heartbeat.pending = p.heartbeat.pending[:0]
 			return b
+		case p.out.messages > 0 && p.heartbeat.pings == 0 && s.hasHeartbeat():
+			p.heartbeat.queue(zmtp.NewPing()) // see heartbeat.go
+			continue
 		case p.out.batches.length > 0:
 			b := p.out.take()
-			p.hasSent = p.hasSent || b.messages > 0
+			if b.messages > 0 {
+				p.hasSent = true
+				p.heartbeat.pingsBeforeSend = p.heartbeat.pings
+			}
 			s.socket.writable.fire()
 			return b
-		case s.socket.isClosed:
+		case s.socket.isClosingLocked(p):
 			return nil
 		}
 		s.socket.waitLocked(ctx, &p.out.filled)
@@ -219,10 +264,14 @@ func (s *session) nextBatch(ctx context.Context) *batch {
 	return nil
 }
 
-// closeWrite lets the peer read to the end and close its side.
+// closeWrite lets the peer read to the end and close its side. If there is nothing to wait for, it closes both
+// directions, because an orderly end would tell the peer that its own messages have been read.
 func (s *session) closeWrite() {
+	s.socket.mu.Lock()
+	needsLinger := s.pipe.needsLinger()
+	s.socket.mu.Unlock()
 	// An error means that the connection has ended already.
-	if conn, ok := s.link.conn.(interface{ CloseWrite() error }); ok {
+	if conn, ok := s.link.conn.(interface{ CloseWrite() error }); ok && needsLinger {
 		_ = conn.CloseWrite()
 	} else {
 		_ = s.link.conn.Close()
@@ -234,7 +283,7 @@ func (s *session) closeWrite() {
 func (s *session) abandon(b *batch) {
 	s.socket.mu.Lock()
 	s.pipe.isBroken = true
-	s.socket.discarded += b.messages
+	s.socket.lossesLocked(s.pipe).unsent += b.messages
 	s.socket.mu.Unlock()
-	s.socket.logDiscarded(s.log, b.messages)
+	s.pipe.origin.logDiscarded(s.log, b.messages)
 }

@@ -21,18 +21,19 @@ type pattern interface {
 // pipe is a socket's view of one peer. It lasts as long as its connection, except that a socket that queues ahead
 // keeps one pipe for each endpoint that it connects to.
 type pipe struct {
-	in  *inbox
-	out outbox
+	origin *attachment
+	in     *inbox
+	out    outbox
 
 	connection // the zero value while there is none
 }
 
 // connection is the part of a pipe that ends with the connection.
 type connection struct {
-	hasCommands bool   // the peer speaks ZMTP 3.1
-	heartbeats  []byte // encoded PINGs and PONGs, which go before the outbox
-	hasSent     bool   // a message has been given to the operating system
-	isBroken    bool   // a write has failed, and the reader has yet to finish
+	hasCommands bool // the peer speaks ZMTP 3.1
+	hasSent     bool // a message has been given to the operating system
+	isBroken    bool // a write has failed, and the reader has yet to finish
+	heartbeat   heartbeat
 }
 
 // socket has the queues and connections of every socket type. As a pattern, it delivers every message.
@@ -46,11 +47,13 @@ type socket struct {
 	tasks    sync.WaitGroup
 	batches  sync.Pool
 
-	mu        sync.Mutex
-	isClosed  bool
-	endpoints int   // those bound, and those still connected to
-	refusal   error // why the last endpoint was given up
-	discarded int   // messages that were queued but never written
+	olderPeerWarning sync.Once
+
+	mu          sync.Mutex
+	isClosed    bool
+	attachments []*attachment // those bound, and those still connected to
+	refusal     error         // why the last endpoint was given up
+	lost        losses        // what Close will report
 
 	pipes    []*pipe
 	turn     int // the index of the pipe that gets the next message
@@ -90,64 +93,6 @@ func (s *socket) receivedLocked(p *pipe, frames [][]byte) error {
 
 func (s *socket) disconnectedLocked(*pipe) {}
 
-// Close waits up to Options.Linger for the queued messages to be sent, and then ends all connections. It returns an
-// error if it had to discard messages, or if a peer was still reading them. Calls that are waiting return [ErrClosed].
-func (s *socket) Close() error {
-	discardedBefore, wasOpen := s.shut()
-	if !wasOpen {
-		s.tasks.Wait()
-		return nil
-	}
-	isFinished := s.linger()
-	s.end()
-	s.tasks.Wait()
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if unsent := s.discarded - discardedBefore; unsent > 0 {
-		return fmt.Errorf("close a %s socket: discarded %d unsent messages, because no peer took them in time", s.kind,
-			unsent)
-	}
-	if !isFinished && s.options.Linger > 0 {
-		return fmt.Errorf("close a %s socket: a peer had not read all messages after %v, and may lose the rest; raise "+
-			"Options.Linger", s.kind, s.options.Linger)
-	}
-	return nil
-}
-
-// shut closes the socket to the application.
-func (s *socket) shut() (discardedBefore int, wasOpen bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.isClosed {
-		return 0, false
-	}
-	s.isClosed = true
-	s.readable.fire()
-	s.writable.fire()
-	s.notices.drained.fire()
-	for _, p := range s.pipes {
-		p.in.drained.fire()
-		p.out.filled.fire()
-	}
-	return s.discarded, true
-}
-
-// linger waits until the peers have read what the socket has sent, and reports whether they have.
-func (s *socket) linger() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), s.options.Linger)
-	defer cancel()
-	// Any input, such as a PING, resets a closed TCP connection, which destroys what the peer has not read yet. A
-	// connection that has carried messages therefore stays until the peer closes it.
-	isBusy := func(p *pipe) bool { return p.out.messages > 0 || p.hasSent }
-	for ctx.Err() == nil && slices.ContainsFunc(s.pipes, isBusy) {
-		s.waitLocked(ctx, &s.writable)
-	}
-	return !slices.ContainsFunc(s.pipes, isBusy)
-}
-
 // waitLocked releases the mutex until the event fires or ctx ends.
 func (s *socket) waitLocked(ctx context.Context, e *event) {
 	fired := e.next()
@@ -164,7 +109,7 @@ func (s *socket) usableLocked(ctx context.Context) error {
 	switch {
 	case s.isClosed:
 		return ErrClosed
-	case s.endpoints == 0 && s.refusal != nil && s.waiting.length == 0:
+	case len(s.attachments) == 0 && s.refusal != nil && s.waiting.length == 0:
 		return s.refusal
 	}
 	return ctx.Err()
@@ -177,14 +122,11 @@ func (s *socket) sendableLocked(ctx context.Context, frames [][]byte) error {
 	return s.usableLocked(ctx)
 }
 
-func (s *socket) newPipe(in *inbox) *pipe {
-	return &pipe{in: in, out: outbox{pool: &s.batches}}
+func (s *socket) newPipe(origin *attachment, in *inbox) *pipe {
+	return &pipe{origin: origin, in: in, out: outbox{pool: &s.batches}}
 }
 
 func (s *socket) addPipeLocked(p *pipe) error {
-	if s.isClosed {
-		return ErrClosed
-	}
 	if s.kind == "PAIR" && len(s.pipes) > 0 {
 		return errors.New("a PAIR socket has only one peer")
 	}
@@ -197,7 +139,7 @@ func (s *socket) addPipeLocked(p *pipe) error {
 func (s *socket) removePipeLocked(p *pipe) int {
 	s.pipes = slices.DeleteFunc(s.pipes, func(other *pipe) bool { return other == p })
 	unsent := p.out.messages
-	s.discarded += unsent
+	s.lossesLocked(p).unsent += unsent
 	p.out.batches = fifo[*batch]{}
 	p.out.messages = 0
 	p.isBroken = true // a REP socket may still have a request from it
@@ -206,7 +148,11 @@ func (s *socket) removePipeLocked(p *pipe) int {
 }
 
 func (s *socket) hasRoomLocked(p *pipe) bool {
-	return !p.isBroken && p.out.messages < s.options.SendHighWaterMark
+	return !p.isBroken && s.canQueueLocked(p)
+}
+
+func (s *socket) canQueueLocked(p *pipe) bool {
+	return p.origin.removal == nil && p.out.messages < s.options.SendHighWaterMark
 }
 
 // sendInTurnLocked queues a message for the next peer that has room, and waits until there is one.
@@ -223,6 +169,7 @@ func (s *socket) sendInTurnLocked(ctx context.Context, envelope, frames [][]byte
 			s.turn++
 			if s.hasRoomLocked(p) {
 				p.out.addMessage(envelope, frames)
+				s.lost = losses{} // they are logged, and a failure long ago must not fail Close
 				return p, nil
 			}
 		}
@@ -253,6 +200,9 @@ func (s *socket) receiveLocked(ctx context.Context) (delivery, error) {
 		}
 		if s.waiting.length > 0 {
 			break
+		}
+		if _, isTry := ctx.(noWait); isTry {
+			return delivery{}, ErrNoMessage
 		}
 		s.waitLocked(ctx, &s.readable)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -111,7 +112,7 @@ func TestMessagesWaitForAPeerThatBindsLater(t *testing.T) {
 		pull.bind("inproc://late")
 		bound := time.Now()
 		pull.expect("first")
-		if waited := time.Since(bound); waited > 4*time.Second {
+		if waited := time.Since(bound); waited > 125*time.Millisecond {
 			t.Errorf("the backoff had grown to %v", waited)
 		}
 	})
@@ -290,6 +291,7 @@ func TestPeersBeyondTheLimitWait(t *testing.T) {
 		second.connect("inproc://test")
 		second.say("second")
 		expectNothing(t, pull)
+		pull.awaitWarning("MaxPeers")
 		first.say("first")
 		first.close()
 		pull.expect("first")
@@ -448,4 +450,45 @@ func TestAQueuedRequestFailsWhenItsClientIsRefused(t *testing.T) {
 			t.Errorf("the request is still pending: %v", err)
 		}
 	})
+}
+
+func TestAFailedHandshakeIsRetriedWithBackoff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := Options{Security: PlainClient("a", "b"), ReconnectInterval: time.Second}
+		_, push := inproc(t, "PULL", Options{}, "PUSH", o)
+		<-time.After(time.Minute)
+		if attempts := len(push.warnings); attempts == 0 || attempts > 6 {
+			t.Errorf("%d attempts in a minute", attempts)
+		}
+	})
+}
+
+func TestALossBeforeTheLastSendIsLoggedAndDoesNotFailClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pull, push := inproc(t, "PULL", Options{ReceiveHighWaterMark: 1}, "PUSH", Options{HeartbeatInterval: time.Second})
+		push.say("unconfirmed")
+		push.awaitWarning("messages in transit may be lost")
+		pull.expect("unconfirmed")
+		push.say("last")
+		pull.expect("last")
+		push.close()
+	})
+}
+
+// The peer's orderly end is still unread when the message is written, as it is when the two cross on a network.
+func TestCloseReportsAMessageThatCrossedThePeersClose(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("left out: only Linux shows the unacknowledged bytes")
+	}
+	pair := newNode(t, "PAIR", Options{ReceiveHighWaterMark: 1, Linger: patience})
+	conn, err := net.Dial("tcp", strings.TrimPrefix(pair.bind(anyPort), "tcp://"))
+	must(t, err)
+	peer, err := Handshake(conn, "PAIR", Options{})
+	must(t, err)
+	must(t, peer.Send([]byte("this fills the queue")))
+	pair.await("the message", func() bool { return pair.core.waiting.length > 0 })
+	must(t, conn.Close())
+	pair.say("too late")
+	<-time.After(pause) // a message that is still queued would be counted anyway
+	wantError(t, pair.Close(), "messages")
 }

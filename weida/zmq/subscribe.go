@@ -45,7 +45,9 @@ func (s *subscriber) change(ctx context.Context, change subscription) error {
 	if err := s.usableLocked(ctx); err != nil {
 		return err
 	}
-	if !s.filter.apply(change) {
+	hasChanged := s.filter.apply(change)
+	isRepeated := s.options.Verbose && !change.isCancel
+	if !hasChanged && !isRepeated {
 		return nil
 	}
 	for _, p := range s.pipes {

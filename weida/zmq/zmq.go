@@ -37,6 +37,10 @@ var (
 	ErrUnroutable = errors.New("the message cannot be routed")
 	// ErrSkipped means that [Conn.Receive] has skipped an invalid message. The connection is still usable.
 	ErrSkipped = errors.New("a message was skipped")
+	// ErrNoMessage means that TryReceive has found no message.
+	ErrNoMessage = errors.New("no message is waiting")
+	// ErrUnknownEndpoint means that Disconnect or Unbind has found nothing to undo.
+	ErrUnknownEndpoint = errors.New("the socket does not have this endpoint")
 
 	errNoFrames = errors.New("a message needs at least one frame")
 )
@@ -77,9 +81,15 @@ func (k kind) peers() []kind {
 }
 
 // queuesAhead reports whether a socket queues messages for an endpoint while it is not connected to it. The other
-// types address a connection: by its subscriptions, its identity or its request.
+// types address a connection: by its identity or its request, or to subscribe.
 func (k kind) queuesAhead() bool {
-	return k == "PUSH" || k == "DEALER" || k == "REQ" || k == "PAIR"
+	return k == "PUSH" || k == "DEALER" || k == "REQ" || k == "PAIR" || k.publishes()
+}
+
+// reportsLastSend reports whether Close covers the time since the last Send. A REQ socket reports a loss from Receive,
+// and the other types are specified to drop the messages of a peer that has left.
+func (k kind) reportsLastSend() bool {
+	return k == "PUSH" || k == "DEALER" || k == "PAIR"
 }
 
 func (k kind) publishes() bool {

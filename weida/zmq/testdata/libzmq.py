@@ -9,12 +9,14 @@ import json
 import socketserver
 import sys
 import threading
+import uuid
 
 import zmq
 from zmq.utils import z85
 from zmq.utils.monitor import recv_monitor_message
 
 PATIENCE_MS = 60_000
+MILLISECOND = 1_000_000  # in the unit of a role's durations
 
 
 def authorize(handler, role):
@@ -36,13 +38,20 @@ def authorize(handler, role):
 class Party:
     def __init__(self, role):
         # With a context of its own, a closed socket's port is free when close returns.
-        self.context = zmq.Context()
+        self.in_process = role["InProcess"]
+        self.context = zmq.Context.instance() if self.in_process else zmq.Context()
         self.socket = self.context.socket(getattr(zmq, role["Kind"]))
-        self.socket.linger = PATIENCE_MS
-        self.socket.sndtimeo = PATIENCE_MS
+        self.socket.linger = role["Linger"] // MILLISECOND or PATIENCE_MS
+        self.socket.sndhwm = role["SendQueue"] or self.socket.sndhwm
+        self.socket.rcvhwm = role["ReceiveQueue"] or self.socket.rcvhwm
+        if role["Heartbeat"]:
+            self.socket.heartbeat_ivl = role["Heartbeat"] // MILLISECOND
+            self.socket.heartbeat_timeout = role["HeartbeatTimeout"] // MILLISECOND or PATIENCE_MS
+        self.socket.sndtimeo = 200 if self.in_process else PATIENCE_MS  # in process, no peer comes later
         self.socket.reconnect_ivl = 5
-        self.monitor = self.socket.get_monitor_socket()
+        self.monitor = self.socket.get_monitor_socket(addr=f"inproc://{uuid.uuid4()}")
         self.events = []
+        self.bound = []
         if role["Identity"]:
             self.socket.identity = role["Identity"].encode()
         if role["Mechanism"] != "NULL":
@@ -72,6 +81,7 @@ class Party:
 
     def bind(self, endpoint):
         self.socket.bind(endpoint)
+        self.bound.append(endpoint)
         return self.socket.last_endpoint.decode()
 
     def connect(self, endpoint):
@@ -95,6 +105,8 @@ class Party:
         return [base64.b64encode(frame).decode() for frame in self.socket.recv_multipart()]
 
     def await_event(self, name, count):
+        if self.in_process:  # which has no events
+            return
         poller = zmq.Poller()
         poller.register(self.monitor, zmq.POLLIN)
         poller.register(self.socket, zmq.POLLERR)  # a socket sees to its connections only during a call
@@ -108,8 +120,12 @@ class Party:
         if not self.socket.closed:
             self.socket.disable_monitor()
             self.monitor.close()
+            if self.in_process:
+                for endpoint in self.bound:  # close would free the names only later
+                    self.socket.unbind(endpoint)
             self.socket.close()
-            self.context.term()
+            if not self.in_process:
+                self.context.term()
 
 
 class Handler(socketserver.StreamRequestHandler):

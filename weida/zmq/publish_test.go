@@ -1,0 +1,86 @@
+package zmq
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func liveHeap() int {
+	runtime.GC()
+	runtime.GC() // the second empties the pools
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	return int(memory.HeapAlloc)
+}
+
+func TestSlowSubscribersShareOneCopy(t *testing.T) {
+	const total = 25 << 20
+	for _, size := range []int{1 << 10, 128 << 10} {
+		synctest.Test(t, func(t *testing.T) {
+			o := Options{Context: new(Context), SendHighWaterMark: total, ReceiveHighWaterMark: 1}
+			pub := newNode(t, "PUB", o)
+			pub.bind("inproc://test")
+			var sub *node
+			for range 20 {
+				sub = newNode(t, "SUB", o)
+				sub.subscribe("")
+				sub.connect("inproc://test")
+			}
+			synctest.Wait()
+			before := liveHeap()
+			for i := range total / size {
+				must(t, pub.Socket.(*Pub).Send(t.Context(), payload(fmt.Sprint(i), size)...))
+			}
+			held := liveHeap() - before
+			t.Logf("messages of %d bytes hold %d MiB", size, held>>20)
+			if held > 3*total {
+				t.Errorf("want at most %d MiB", 3*total>>20)
+			}
+			expectFilled(t, sub, total/size, size)
+		})
+	}
+}
+
+func TestARestartedSubscriberKeepsItsSubscriptionsForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sub, pub := inproc(t, "SUB", Options{}, "PUB", Options{ReconnectInterval: time.Second})
+		sub.subscribe("a")
+		synctest.Wait()
+		sub.close()
+		<-time.After(time.Minute)
+		pub.say("a, while away")
+		pub.say("b")
+
+		// A Conn shows what is sent, whatever it has subscribed to.
+		l, err := sub.core.options.Context.listen("test")
+		must(t, err)
+		conn, err := l.Accept()
+		must(t, err)
+		successor, err := Handshake(conn, "SUB", Options{Authorize: func(Peer) error { return nil }}) // it speaks second
+		must(t, err)
+		synctest.Wait()
+		pub.say("a, before subscribing")
+		must(t, successor.Subscribe("c"))
+		<-time.After(time.Minute)
+		pub.say("a, not renewed")
+		pub.say("c")
+		for _, want := range []string{"a, while away", "a, before subscribing", "c"} {
+			if got, err := successor.Receive(); !equal(got, texts(want)) {
+				t.Fatalf("got %q, %v; want %q", got, err, want)
+			}
+		}
+	})
+}
+
+// This is what libzmq sends for two subscriptions and two cancellations.
+func TestOneCancellationEndsAPeersRepeatedSubscription(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		subscribe := command("\x09SUBSCRIBEa")
+		xpub, _ := rawPeer(t, "XPUB", Options{}, hello("SUB")+subscribe+subscribe+command("\x06CANCELa"))
+		xpub.expect("\x01a")
+		xpub.expect("\x00a")
+	})
+}
