@@ -89,6 +89,16 @@ func (p *Publisher) Flush(ctx context.Context) error {
 // Subscribers returns the number of peers subscribed to the path.
 func (p *Publisher) Subscribers() int { return p.l.ns.MemberCount(p.e.Path) }
 
+// FilterCount returns the number of filters, summed over the subscribers.
+func (p *Publisher) FilterCount() int {
+	count := 0
+	p.l.ns.EachMember(p.e.Path, func(m *session.Member) bool {
+		count += len(m.Filters)
+		return true
+	})
+	return count
+}
+
 // Dropped returns the number of dropped copies.
 func (p *Publisher) Dropped() Drops { return p.drops.Total() }
 

@@ -143,6 +143,13 @@ func (s *Subscriber) Unsubscribe(filter string) {
 	s.wakeAllLocked()
 }
 
+// FilterCount returns the number of distinct filters.
+func (s *Subscriber) FilterCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.filters)
+}
+
 // Grant allows each queue that Connect has reached to deliver limit messages on filter. The limit is a
 // cumulative total of the messages that Recv returns, not a window: raise it to receive more. Lowering
 // it has no effect.

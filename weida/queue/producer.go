@@ -91,14 +91,19 @@ func (p *Producer) Send(ctx context.Context, m Message) (weida.Level, error) {
 
 // header returns the header that all attempts to send m share.
 func header(m Message) (weida.Meta, error) {
-	if err := errors.Join(checkLabel("Topic", m.Topic), checkLabel("ContentType", m.ContentType)); err != nil {
+	err := errors.Join(
+		checkLabel("Topic", m.Topic, maxLabelBytes),
+		checkLabel("ContentType", m.ContentType, maxLabelBytes),
+		checkLabel("Trace.State", m.Trace.State, wire.MaxTracestateBytes),
+	)
+	if err != nil {
 		return weida.Meta{}, fmt.Errorf("send: %w", err)
 	}
 	if m.ID == [32]byte{} {
 		_, _ = rand.Read(m.ID[:]) // it never fails
 	}
 	return weida.Meta{
-		Topic: m.Topic, ContentType: m.ContentType, ContentLen: uint64(len(m.Body)),
+		Topic: m.Topic, ContentType: m.ContentType, ContentLen: uint64(len(m.Body)), Trace: m.Trace,
 		Extensions: []weida.Extension{
 			{Key: recordIDExtension, Value: string(m.ID[:])},
 			{Key: wire.ExactLengthExtension},
@@ -106,9 +111,9 @@ func header(m Message) (weida.Meta, error) {
 	}, nil
 }
 
-func checkLabel(field, value string) error {
-	if len(value) > maxLabelBytes || !utf8.ValidString(value) {
-		return fmt.Errorf("%s must be at most %d bytes of UTF-8", field, maxLabelBytes)
+func checkLabel(field, value string, maxBytes int) error {
+	if len(value) > maxBytes || !utf8.ValidString(value) {
+		return fmt.Errorf("%s must be at most %d bytes of UTF-8", field, maxBytes)
 	}
 	return nil
 }

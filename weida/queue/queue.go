@@ -5,6 +5,8 @@
 // addresses of several nodes of a cluster. docs/weida/queues.md is the guide.
 package queue
 
+import "github.com/weir-agent/weir/weida"
+
 // recordIDExtension is the header key of Message.ID (docs/weida/protocol.md, "Admission").
 const recordIDExtension = 64
 
@@ -18,4 +20,6 @@ type Message struct {
 	Topic string
 	// ContentType is passed on unchanged. It is at most 256 bytes of UTF-8.
 	ContentType string
+	// Trace is the W3C trace context, or zero. It is passed on unchanged. Its State is at most 512 bytes of UTF-8.
+	Trace weida.Trace
 }

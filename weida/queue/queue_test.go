@@ -20,6 +20,12 @@ func TestAMessageArrivesWholeAndOnce(t *testing.T) {
 	simulate(t, func(r *rig) {
 		r.fill("/q", "other", 1)
 		m := queue.Message{Body: []byte("body"), ID: [32]byte{1}, Topic: "a.b", ContentType: "text/plain"}
+		m.Trace = weida.NewTrace()
+		m.Trace.State = "\xff"
+		if _, err := r.producer("/q").Send(r.Context(), m); err == nil || !strings.Contains(err.Error(), "Trace.State") {
+			r.Fatalf("an invalid state: got %v", err)
+		}
+		m.Trace.State = "vendor=1"
 		for range 2 {
 			if level, err := r.producer("/q").Send(r.Context(), m); err != nil || level != weida.LevelAccepted {
 				r.Fatal(level, err)

@@ -116,7 +116,7 @@ func (s *subscription) deliver(ctx context.Context, transfer *weida.IncomingTran
 	}
 	meta := transfer.Meta()
 	d := &Delivery{
-		Message: Message{Body: body, Topic: meta.Topic.Value, ContentType: meta.ContentType},
+		Message: Message{Body: body, Topic: meta.Topic.Value, ContentType: meta.ContentType, Trace: meta.Trace},
 		Attempt: meta.DeliveryAttempt, from: s, reporter: reporter, size: uint64(len(body)),
 	}
 	id, _ := meta.Extension(recordIDExtension)

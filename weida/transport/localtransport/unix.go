@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"syscall"
 
 	"github.com/weir-agent/weir/internal/unixsocket"
@@ -23,6 +24,45 @@ func ListenUnix(path string, conf Config) (transport.Listener, error) {
 		return nil, err
 	}
 	return newListener(unixListener{socket}, conf), nil
+}
+
+// ListenUnixFor is like ListenUnix, but lets every user connect, and closes each connection for which
+// accepts returns false. A socket that the service manager has passed keeps its mode.
+func ListenUnixFor(path string, conf Config, accepts func(transport.Identity) bool) (transport.Listener, error) {
+	if err := CheckSocket(path); err != nil {
+		return nil, err
+	}
+	socket, err := unixsocket.Listen(path)
+	if err != nil {
+		return nil, err
+	}
+	if !unixsocket.Activated(path) {
+		// Listen has checked that no other user can replace the file.
+		if err := os.Chmod(path, 0o666); err != nil {
+			return nil, errors.Join(err, socket.Close())
+		}
+	}
+	return newListener(authorizingListener{unixListener{socket}, accepts}, conf), nil
+}
+
+// authorizingListener refuses a peer before it can occupy a place among the unbound connections.
+type authorizingListener struct {
+	unixListener
+	accepts func(transport.Identity) bool
+}
+
+func (l authorizingListener) accept() (conn, error) {
+	for {
+		nc, err := l.unixListener.accept()
+		if err != nil {
+			return nil, err
+		}
+		peer, err := nc.peer()
+		if err == nil && l.accepts(peer) {
+			return nc, nil
+		}
+		_ = nc.Close() // nothing was written
+	}
 }
 
 // DialUnix connects to the listener on a socket.
