@@ -58,3 +58,11 @@ def test_a_bus_reaches_the_members_that_were_dialled_and_relays_nothing(listener
             assert [member.recv(PATIENCE).body for _ in bodies] == bodies
     until(lambda: b.send(b"") == 1)
     assert b.dropped > 0
+
+
+def test_filters_are_counted(listener):
+    publisher, url = listener.publisher("/p"), listener.url("/p")
+    with weida.Subscriber(url, filters=["a", "b", "a"]) as first, weida.Subscriber(url, filters="a"):
+        assert first.filter_count == 2
+        until(lambda: publisher.filter_count == 3)
+    until(lambda: publisher.filter_count == 0)

@@ -120,3 +120,13 @@ def test_transfers_are_put_in_order_and_a_gap_is_given_up(monkeypatch):
         assert [await delivered.get() for _ in numbers] == numbers
 
     asyncio.run(main())
+
+
+def test_only_listed_users_connect(processes):
+    file = processes.directory / "s"
+    with weida.Listener.unix(file, users=[os.geteuid()]) as listener, weida.Requester(listener.url("/p")):
+        assert stat.S_IMODE(file.stat().st_mode) == 0o666
+    with weida.Listener.unix(file, users=[os.geteuid() + 1]) as listener, pytest.raises(weida.ConnectError):
+        weida.Requester(listener.url("/p"), connect_timeout=0.5)
+    with pytest.raises(ValueError, match="numeric user id"):
+        weida.Listener.unix(file, users=["root"])

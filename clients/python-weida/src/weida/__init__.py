@@ -27,6 +27,7 @@ from ._queues import AsyncConsumer, AsyncProducer, Delivery
 from ._replier import AsyncRequest
 from ._streams import AsyncExchange, AsyncReader, AsyncWriter
 from ._survey import Answer, AsyncSurveyor
+from ._trace import Trace
 
 __all__ = [
     "Answer",
@@ -72,6 +73,7 @@ __all__ = [
     "Requester",
     "Subscriber",
     "Surveyor",
+    "Trace",
     "Trust",
     "UnknownOutcomeError",
     "UntrustedError",

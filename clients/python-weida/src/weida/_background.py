@@ -6,6 +6,7 @@ import asyncio
 import concurrent.futures
 import functools
 import os
+import sys
 import threading
 from collections.abc import Callable, Coroutine
 from typing import Any, Generic, Self, TypeVar
@@ -27,6 +28,9 @@ class Background:
         if os.getpid() != self._pid:
             work.close()
             raise ClosedError("the endpoint belongs to the parent process: create another after fork")
+        if sys.is_finalizing():  # the thread has stopped, so a file that is flushed now would wait for ever
+            work.close()
+            raise ClosedError("the program is exiting")
         if threading.current_thread().name == "weida":
             work.close()
             raise RuntimeError("a future's callback must not call an endpoint, because it runs on their thread")

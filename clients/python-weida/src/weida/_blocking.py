@@ -20,11 +20,13 @@ from ._blocking_streams import Exchange, Reader, Writer
 from ._endpoints import AsyncPusher, AsyncRequester, AsyncSubscriber, _Dialler
 from ._errors import ClosedError, WeidaError
 from ._identity import Identity, Trust
+from ._interrupt import passing_deadline, shorten
 from ._message import DEFAULT_MAX_MESSAGE_BYTES, DEFAULT_TIMEOUT, Level, Message
 from ._oneway import Receiver, Sender
 from ._pair import AsyncPair
 from ._queues import DEFAULT_CREDIT, AsyncConsumer, AsyncProducer, Delivery
 from ._survey import Answer, AsyncSurveyor
+from ._trace import Trace
 from ._waiting import Signal
 
 T = TypeVar("T")
@@ -62,7 +64,8 @@ class _Blocking(Generic[D]):
         self._thread.run(inner.__aenter__())
 
     def close(self) -> None:
-        self._thread.run(self._inner.close())
+        with passing_deadline():
+            self._thread.run(self._inner.close())
 
     def __enter__(self) -> Self:
         return self
@@ -88,12 +91,29 @@ class BlockingSender(abc.ABC):
     def _sender(self) -> Sender: ...
 
     def send(
-        self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+        self,
+        body: bytes,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
     ) -> None:
-        self._thread.run(self._sender().send(body, topic=topic, content_type=content_type, timeout=timeout))
+        self._thread.run(
+            self._sender().send(body, topic=topic, content_type=content_type, trace=trace, timeout=timeout)
+        )
 
-    def open(self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT) -> Writer:
-        writer = self._thread.run(self._sender().open(topic=topic, content_type=content_type, timeout=timeout))
+    def open(
+        self,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
+    ) -> Writer:
+        writer = self._thread.run(
+            self._sender().open(topic=topic, content_type=content_type, trace=trace, timeout=timeout)
+        )
         return Writer()._wrap(self._thread, writer)
 
     def flush(self, timeout: float | None = DEFAULT_TIMEOUT) -> None:
@@ -125,12 +145,29 @@ class Requester(_Blocking[AsyncRequester]):
     _kind = AsyncRequester
 
     def request(
-        self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+        self,
+        body: bytes,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
     ) -> Message:
-        return self._thread.run(self._inner.request(body, topic=topic, content_type=content_type, timeout=timeout))
+        return self._thread.run(
+            self._inner.request(body, topic=topic, content_type=content_type, trace=trace, timeout=timeout)
+        )
 
-    def open(self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT) -> Exchange:
-        exchange = self._thread.run(self._inner.open(topic=topic, content_type=content_type, timeout=timeout))
+    def open(
+        self,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
+    ) -> Exchange:
+        exchange = self._thread.run(
+            self._inner.open(topic=topic, content_type=content_type, trace=trace, timeout=timeout)
+        )
         return Exchange()._wrap(self._thread, exchange)
 
 
@@ -139,8 +176,12 @@ class Surveyor(_Blocking[AsyncSurveyor]):
 
     _kind = AsyncSurveyor
 
-    def survey(self, body: bytes, *, timeout: float, topic: str = "", content_type: str = "") -> list[Answer]:
-        return self._thread.run(self._inner.survey(body, timeout=timeout, topic=topic, content_type=content_type))
+    def survey(
+        self, body: bytes, *, timeout: float, topic: str = "", content_type: str = "", trace: Trace | None = None
+    ) -> list[Answer]:
+        return self._thread.run(
+            self._inner.survey(body, timeout=timeout, topic=topic, content_type=content_type, trace=trace)
+        )
 
 
 class Pusher(_Blocking[AsyncPusher], BlockingSender):
@@ -209,6 +250,10 @@ class Subscriber(_Blocking[AsyncSubscriber], BlockingReceiver):
             )
         )
 
+    @property
+    def filter_count(self) -> int:
+        return self._thread.call(lambda: self._inner.filter_count)
+
     def subscribe(self, filter: str) -> None:
         self._thread.call(lambda: self._inner.subscribe(filter))
 
@@ -236,9 +281,12 @@ class Producer(_Blocking[AsyncProducer]):
         id: bytes | None = None,
         topic: str = "",
         content_type: str = "",
+        trace: Trace | None = None,
         timeout: float | None = DEFAULT_TIMEOUT,
     ) -> Level:
-        return self._thread.run(self._inner.send(body, id=id, topic=topic, content_type=content_type, timeout=timeout))
+        return self._thread.run(
+            self._inner.send(body, id=id, topic=topic, content_type=content_type, trace=trace, timeout=timeout)
+        )
 
     def submit(
         self,
@@ -247,6 +295,7 @@ class Producer(_Blocking[AsyncProducer]):
         id: bytes | None = None,
         topic: str = "",
         content_type: str = "",
+        trace: Trace | None = None,
         timeout: float | None = DEFAULT_TIMEOUT,
     ) -> concurrent.futures.Future[Level]:
         """Starts a send, and returns the future of its result, which cannot be cancelled.
@@ -270,7 +319,7 @@ class Producer(_Blocking[AsyncProducer]):
 
         async def begin(size: int) -> None:
             await self._changed.until(has_room)
-            send = self._inner.send(body, id=id, topic=topic, content_type=content_type, timeout=timeout)
+            send = self._inner.send(body, id=id, topic=topic, content_type=content_type, trace=trace, timeout=timeout)
             task = asyncio.create_task(send)
             self._submitted[task] = size
             task.add_done_callback(done)
@@ -281,7 +330,7 @@ class Producer(_Blocking[AsyncProducer]):
     def close(self) -> None:
         """Waits for the outcomes of the submitted messages, and closes the connections."""
         try:
-            self._thread.run(self._changed.until(lambda: not self._submitted))
+            self._thread.run(self._changed.within(shorten(None), lambda: not self._submitted))
         finally:
             super().close()
 

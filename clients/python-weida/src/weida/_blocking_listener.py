@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import concurrent.futures
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
 from typing import Self, TypeVar
 
@@ -13,12 +12,15 @@ from ._background import Twin, background
 from ._blocking import BlockingReceiver, BlockingSender
 from ._blocking_streams import Publication, Request
 from ._bus import AsyncBus
+from ._handler_pool import HandlerPool
 from ._identity import Identity, Trust
+from ._interrupt import current_deadline, passing_deadline
 from ._listener import DEFAULT_CLOSE_TIMEOUT, DEFAULT_CONCURRENCY, DEFAULT_MAX_CONNECTIONS, AsyncListener, AsyncPuller
 from ._message import DEFAULT_MAX_MESSAGE_BYTES, DEFAULT_TIMEOUT, Message
 from ._oneway import Receiver, Sender
 from ._pair import AsyncBoundPair
 from ._publisher import AsyncPublisher
+from ._trace import Trace
 
 A = TypeVar("A")
 R = TypeVar("R")
@@ -38,21 +40,27 @@ class Listener:
         self._open(lambda: AsyncListener(address, identity, trust=trust, max_connections=max_connections))
 
     @classmethod
-    def unix(cls, file: str | os.PathLike[str], *, max_connections: int = DEFAULT_MAX_CONNECTIONS) -> Self:
+    def unix(
+        cls,
+        file: str | os.PathLike[str],
+        *,
+        max_connections: int = DEFAULT_MAX_CONNECTIONS,
+        users: Iterable[int] | None = None,
+    ) -> Self:
         listener = cls.__new__(cls)
-        listener._open(lambda: AsyncListener.unix(file, max_connections=max_connections))
+        listener._open(lambda: AsyncListener.unix(file, max_connections=max_connections, users=users))
         return listener
 
     def _open(self, listen: Callable[[], AsyncListener]) -> None:
         self._thread = background(os.getpid())
-        self._pools: list[concurrent.futures.Executor] = []
+        self._pools: list[HandlerPool] = []
         self._inner = self._thread.call(listen)
 
     def url(self, path: str) -> str:
         return self._inner.url(path)
 
     def _on_threads(self, handler: Callable[[A], R], concurrency: int) -> Callable[[A], Awaitable[R]]:
-        pool = concurrent.futures.ThreadPoolExecutor(concurrency, "weida-handler")
+        pool = HandlerPool(concurrency)
         self._pools.append(pool)
 
         def call(request: A) -> R:
@@ -61,7 +69,7 @@ class Listener:
             except StopIteration as e:  # no future can hold it
                 raise RuntimeError("the handler raised StopIteration") from e
 
-        return lambda request: asyncio.get_running_loop().run_in_executor(pool, call, request)
+        return lambda request: asyncio.wrap_future(pool.submit(lambda: call(request)))
 
     def replier(
         self,
@@ -125,9 +133,12 @@ class Listener:
         return Publisher()._wrap(self._thread, self._thread.call(lambda: self._inner.publisher(path)))
 
     def close(self, timeout: float | None = DEFAULT_CLOSE_TIMEOUT) -> None:
-        self._thread.run(self._inner.close(timeout))
-        for pool in self._pools:
-            pool.shutdown(wait=False)
+        try:
+            with passing_deadline():
+                self._thread.run(self._inner.close(timeout))
+        finally:
+            for pool in self._pools:
+                pool.close(current_deadline())
 
     def __enter__(self) -> Self:
         return self
@@ -168,8 +179,8 @@ class Bus(Twin[AsyncBus], BlockingReceiver):
     def connect(self, address: str, timeout: float | None = DEFAULT_TIMEOUT) -> None:
         self._thread.run(self._inner.connect(address, timeout))
 
-    def send(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
-        return self._thread.call(lambda: self._inner.send(body, topic=topic, content_type=content_type))
+    def send(self, body: bytes, *, topic: str = "", content_type: str = "", trace: Trace | None = None) -> int:
+        return self._thread.call(lambda: self._inner.send(body, topic=topic, content_type=content_type, trace=trace))
 
 
 class Publisher(Twin[AsyncPublisher]):
@@ -179,11 +190,24 @@ class Publisher(Twin[AsyncPublisher]):
     def dropped(self) -> int:
         return self._inner.dropped
 
-    def publish(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
-        return self._thread.call(lambda: self._inner.publish(body, topic=topic, content_type=content_type))
+    @property
+    def filter_count(self) -> int:
+        return self._thread.call(lambda: self._inner.filter_count)
 
-    def open(self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT) -> Publication:
-        publication = self._thread.run(self._inner.open(topic=topic, content_type=content_type, timeout=timeout))
+    def publish(self, body: bytes, *, topic: str = "", content_type: str = "", trace: Trace | None = None) -> int:
+        return self._thread.call(lambda: self._inner.publish(body, topic=topic, content_type=content_type, trace=trace))
+
+    def open(
+        self,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
+    ) -> Publication:
+        publication = self._thread.run(
+            self._inner.open(topic=topic, content_type=content_type, trace=trace, timeout=timeout)
+        )
         return Publication()._wrap(self._thread, publication)
 
     def wait_for_subscribers(self, count: int = 1, timeout: float | None = None) -> None:

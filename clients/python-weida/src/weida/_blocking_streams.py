@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import io
 from types import TracebackType
-from typing import Self
+from typing import BinaryIO, Self, cast
 
 from ._background import Twin
+from ._files import ReadingFile, WritingFile
 from ._publisher import AsyncPublication
 from ._replier import AsyncRequest
 from ._streams import DEFAULT_READ_BYTES, AsyncExchange, AsyncReader, AsyncWriter
+from ._trace import Trace
 
 
 class Reader(Twin[AsyncReader]):
@@ -25,6 +28,18 @@ class Reader(Twin[AsyncReader]):
     @property
     def peer(self) -> str | None:
         return self._inner.peer
+
+    @property
+    def trace(self) -> Trace | None:
+        return self._inner.trace
+
+    def as_file(self, timeout: float | None = None) -> io.BufferedReader:
+        """Returns the rest of the message as a binary file, whose read() reads to the end.
+
+        timeout limits each wait for data. The reader is closed with the file, and after any error.
+        """
+        raw = ReadingFile(lambda size: self.read(size, timeout), self._inner._close_soon)
+        return io.BufferedReader(raw, DEFAULT_READ_BYTES)
 
     def read(self, max_bytes: int = DEFAULT_READ_BYTES, timeout: float | None = None) -> bytes:
         return self._thread.run(self._inner.read(max_bytes, timeout))
@@ -54,8 +69,8 @@ class Request(Reader):
 
     _inner: AsyncRequest
 
-    def reply(self, *, topic: str = "", content_type: str = "") -> Writer:
-        writer = self._thread.call(lambda: self._inner.reply(topic=topic, content_type=content_type))
+    def reply(self, *, topic: str = "", content_type: str = "", trace: Trace | None = None) -> Writer:
+        writer = self._thread.call(lambda: self._inner.reply(topic=topic, content_type=content_type, trace=trace))
         return Writer()._wrap(self._thread, writer)
 
 
@@ -64,6 +79,10 @@ class Writer(Twin[AsyncWriter]):
 
     def write(self, data: bytes, timeout: float | None = None) -> None:
         self._thread.run(self._inner.write(data, timeout))
+
+    def as_file(self, timeout: float | None = None) -> BinaryIO:
+        """Returns a binary file that calls write. Close or flush any wrapper of it before finish."""
+        return cast(BinaryIO, WritingFile(lambda data: self.write(data, timeout)))
 
     def finish(self, timeout: float | None = None) -> None:
         self._thread.run(self._inner.finish(timeout))
@@ -86,6 +105,10 @@ class Publication(Twin[AsyncPublication]):
     def write(self, data: bytes) -> None:
         self._thread.run(self._inner.write(data))
 
+    def as_file(self) -> BinaryIO:
+        """Returns a binary file that calls write. Close or flush any wrapper of it before finish."""
+        return cast(BinaryIO, WritingFile(self.write))
+
     def finish(self) -> int:
         return self._thread.run(self._inner.finish())
 
@@ -106,6 +129,10 @@ class Exchange(Twin[AsyncExchange]):
 
     def write(self, data: bytes, timeout: float | None = None) -> None:
         self._thread.run(self._inner.write(data, timeout))
+
+    def as_file(self, timeout: float | None = None) -> BinaryIO:
+        """Returns a binary file that calls write. Close or flush any wrapper of it before finish."""
+        return cast(BinaryIO, WritingFile(lambda data: self.write(data, timeout)))
 
     def finish(self) -> None:
         self._thread.run(self._inner.finish())

@@ -13,6 +13,7 @@ from ._message import DEFAULT_TIMEOUT, whole_header
 from ._oneway import Receiver
 from ._peers import Peers
 from ._session import Session
+from ._trace import Trace
 
 
 class AsyncBus(Receiver):
@@ -47,10 +48,10 @@ class AsyncBus(Receiver):
             await member.close()
             raise
 
-    def send(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
+    def send(self, body: bytes, *, topic: str = "", content_type: str = "", trace: Trace | None = None) -> int:
         """Queues a copy for each member, and returns how many it queued."""
         self._check_open()
-        header = whole_header(None, body, topic, content_type)
+        header = whole_header(None, body, topic, content_type, trace)
         body = bytes(body)  # the caller may reuse a bytearray
         copies = 0
         for member in self._members.values():

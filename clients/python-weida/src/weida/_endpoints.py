@@ -11,6 +11,7 @@ from typing import Self
 from . import _wire
 from ._errors import ConnectError, RefusedError, UnknownOutcomeError, WeidaError
 from ._identity import Identity, Trust
+from ._interrupt import shorten
 from ._message import (
     DEFAULT_MAX_MESSAGE_BYTES,
     DEFAULT_TIMEOUT,
@@ -25,6 +26,7 @@ from ._oneway import Receiver, Sender
 from ._peers import Peers
 from ._session import MAX_FILTERS, PeerLeaving, Rejected, Session
 from ._streams import AsyncExchange
+from ._trace import Trace
 from ._waiting import Signal
 
 
@@ -74,7 +76,13 @@ class AsyncRequester(_Dialler):
     """Sends requests to repliers, taking turns among the connected ones."""
 
     async def request(
-        self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+        self,
+        body: bytes,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
     ) -> Message:
         """Returns the reply. No replier sees a request twice, and the outcome of a cancelled call is unknown."""
         sent = False
@@ -82,7 +90,7 @@ class AsyncRequester(_Dialler):
             async with asyncio.timeout(timeout):
                 while True:
                     session, path = await self._peers.pick(one_way=False)
-                    data, sent = to_stream(path, body, topic, content_type), True
+                    data, sent = to_stream(path, body, topic, content_type, trace), True
                     with contextlib.suppress(PeerLeaving):
                         return to_message(*await session.exchange(data, self._max_bytes), session.peer)
                     sent = False
@@ -94,7 +102,12 @@ class AsyncRequester(_Dialler):
             raise RefusedError(str(e)) from None
 
     async def open(
-        self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+        self,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
     ) -> AsyncExchange:
         """Begins a request that is written in parts, once a connection has room. Its reply may have any size."""
         try:
@@ -102,7 +115,7 @@ class AsyncRequester(_Dialler):
                 session, path = await self._peers.pick(one_way=False)
         except TimeoutError:
             raise self._peers.unreachable(timeout) from None
-        request, exchange = session.open_exchange(_wire.encode(to_header(path, topic, content_type)))
+        request, exchange = session.open_exchange(_wire.encode(to_header(path, topic, content_type, trace)))
         return AsyncExchange()._open(session, request, exchange)
 
 
@@ -121,7 +134,7 @@ class AsyncPusher(_Dialler, Sender):
     async def close(self) -> None:
         """Flushes, and closes the connections even if that fails."""
         try:
-            await self.flush()
+            await self.flush(shorten(DEFAULT_TIMEOUT))
         finally:
             await super().close()
         self._raise_failure()  # over a Unix socket, a refusal follows the receipt
@@ -159,6 +172,11 @@ class AsyncSubscriber(_Dialler, Receiver):
         session.routes = {path: self._route}
         for text in self._filters:
             session.send(_wire.encode(_wire.Subscribe(path, text)))
+
+    @property
+    def filter_count(self) -> int:
+        """The number of distinct filters."""
+        return len(self._filters)
 
     def subscribe(self, filter: str) -> None:
         """Adds a filter. It takes effect when it reaches the publisher, which does not answer."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import copy
 from collections.abc import Callable
 
@@ -70,6 +71,18 @@ class Incoming:
         del self._buffer[:max_bytes]
         self.consumed += len(data)
         return data
+
+    async def read_all(self, seconds: float | None) -> bytes:
+        """Returns the rest of the message. A call that times out or is cancelled takes nothing."""
+        rest = bytearray()
+        try:
+            while part := await self.read(_WINDOW, seconds):
+                rest += part
+        except (TimeoutError, asyncio.CancelledError):
+            self._buffer[:0] = rest
+            self.consumed -= len(rest)
+            raise
+        return bytes(rest)
 
 
 class Outgoing:

@@ -9,6 +9,7 @@ A message for a streaming target is outside the budget: its window follows what 
 from __future__ import annotations
 
 import collections
+import contextlib
 import enum
 import functools
 from collections.abc import Callable
@@ -135,6 +136,11 @@ class Inbound:
 
     def close(self) -> None:
         """Delivers the whole transfers that wait behind incomplete ones, and discards the rest."""
+        for _, s in sorted(self.held.items()):
+            is_whole_transfer = is_one_way(s.id) and isinstance(s.frame, Data) and s.ended and not s.was_reset
+            if self._started and s.state is _State.WAITING and is_whole_transfer:
+                with contextlib.suppress(Violation):  # the connection has ended anyway
+                    self._begin(s)
         for s in list(self.held.values()):
             if s.payload:
                 s.payload.fail(IncompleteError("the connection ended in the middle of the message"))

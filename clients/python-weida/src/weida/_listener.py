@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import socket
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
 from typing import Self
 
@@ -14,6 +14,7 @@ from ._backlog import Backlog
 from ._bus import AsyncBus
 from ._errors import ClosedError
 from ._identity import Identity, Trust
+from ._interrupt import passing_deadline, shorten
 from ._link import Link
 from ._message import DEFAULT_MAX_MESSAGE_BYTES, Message, check_path, check_positive
 from ._oneway import Receiver
@@ -59,12 +60,21 @@ class AsyncListener:
         self._base = f"weida://{identity.fingerprint}@{_address.join(name, self._server.port)}"
 
     @classmethod
-    def unix(cls, file: str | os.PathLike[str], *, max_connections: int = DEFAULT_MAX_CONNECTIONS) -> Self:
-        """Listens on a Unix socket that only this user can connect to. It replaces one that a dead process left."""
+    def unix(
+        cls,
+        file: str | os.PathLike[str],
+        *,
+        max_connections: int = DEFAULT_MAX_CONNECTIONS,
+        users: Iterable[int] | None = None,
+    ) -> Self:
+        """Listens on a Unix socket. It replaces one that a dead process left.
+
+        Only this user can connect or, if users is given, only the users with those ids.
+        """
         path = _address.check_socket(os.path.abspath(file))
         listener = cls.__new__(cls)
         listener._prepare(None, None, max_connections)
-        listener._server = _unix_server.Server(path, listener._accept)
+        listener._server = _unix_server.Server(path, listener._accept, users)
         listener._base = _address.join_socket(path)
         return listener
 
@@ -159,7 +169,7 @@ class AsyncListener:
     async def close(self, timeout: float | None = DEFAULT_CLOSE_TIMEOUT) -> None:
         """Refuses new messages, waits up to timeout for handlers and published messages, and closes.
 
-        A puller still returns the messages that it has.
+        A puller still returns the messages that it has. Ctrl-C shortens the default timeout, but no other.
         """
         self._closed = True
         self._changed.notify()
@@ -167,15 +177,20 @@ class AsyncListener:
         def every(done: Callable[[Session, Backlog], bool]) -> Callable[[], bool]:
             return lambda: all(s.link.closure or done(s, backlog) for s, backlog in self._sessions.items())
 
+        def patience() -> float | None:
+            return shorten(timeout) if timeout is DEFAULT_CLOSE_TIMEOUT else timeout
+
         try:
             for session in self._sessions:
                 session.leave()
-            await asyncio.gather(*(bus._close(timeout) for bus in self._buses))
-            await self._changed.within(timeout, every(lambda s, b: s.flushed and not (s.handlers or b.messages)))
-            await self._changed.within(_GRACE, every(lambda s, b: False))
-            await self._changed.within(_LINGER, every(lambda s, b: s.peer_leaving and s.link.all_read()))
+            with passing_deadline():
+                await asyncio.gather(*(bus._close(patience()) for bus in self._buses))
+            await self._changed.within(patience(), every(lambda s, b: s.flushed and not (s.handlers or b.messages)))
+            await self._changed.within(shorten(_GRACE), every(lambda s, b: False))
+            await self._changed.within(shorten(_LINGER), every(lambda s, b: s.peer_leaving and s.link.all_read()))
         finally:
             for link in [*self._server.handshaking, *(session.link for session in self._sessions)]:
+                link.drain()
                 link.close(Code.SHUTDOWN)
             self._server.close()
             for receiver in self._receivers:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from . import _wire
 from ._cbor import Violation
+from ._trace import Trace, trace_of
 
 DEFAULT_MAX_MESSAGE_BYTES = 16 << 20
 DEFAULT_TIMEOUT = 30.0  # seconds
@@ -27,38 +28,45 @@ class Message:
     """A whole message.
 
     peer is the fingerprint that its sender proved, or None if it is anonymous. Over a Unix socket, it is the
-    sender's user, as in "uid:1000".
+    sender's user, as in "uid:1000". trace is not part of a comparison.
     """
 
     body: bytes
     topic: str = ""
     content_type: str = ""
     peer: str | None = None
+    trace: Trace | None = field(default=None, kw_only=True, compare=False, repr=False)
 
 
 def to_message(header: _wire.Data, body: bytes, peer: str | None) -> Message:
-    return Message(body, header.topic or "", header.content_type or "", peer)
+    return Message(body, header.topic or "", header.content_type or "", peer, trace=trace_of(header))
 
 
-def to_header(path: str | None, topic: str, content_type: str) -> _wire.Data:
+def to_header(path: str | None, topic: str, content_type: str, trace: Trace | None) -> _wire.Data:
+    if trace is not None and not isinstance(trace, Trace):
+        raise TypeError(f"the trace must be a weida.Trace, not {type(trace).__name__}")
     return _wire.Data(
         endpoint=path,
         content_type=check_text("content type", content_type, 256) or None,
         topic=check_text("topic", topic, 256) or None,
+        traceparent=trace.traceparent if trace else None,
+        tracestate=trace.tracestate if trace and trace.tracestate else None,
     )
 
 
-def whole_header(path: str | None, body: bytes, topic: str, content_type: str) -> _wire.Data:
+def whole_header(path: str | None, body: bytes, topic: str, content_type: str, trace: Trace | None) -> _wire.Data:
     if not isinstance(body, (bytes, bytearray)):
         raise TypeError(f"the body must be bytes, not {type(body).__name__}")
-    header = to_header(path, topic, content_type)
+    header = to_header(path, topic, content_type, trace)
     header.content_len = len(body)
     return header
 
 
-def to_stream(path: str | None, body: bytes, topic: str, content_type: str, record_id: bytes | None = None) -> bytes:
+def to_stream(
+    path: str | None, body: bytes, topic: str, content_type: str, trace: Trace | None, record_id: bytes | None = None
+) -> bytes:
     """Returns the DATA frame and the payload of a request or a reply."""
-    header = whole_header(path, body, topic, content_type)
+    header = whole_header(path, body, topic, content_type, trace)
     if record_id is not None:
         header.extensions[_wire.RECORD_ID] = record_id
         header.extensions[_wire.EXACT_LENGTH] = b""

@@ -12,6 +12,7 @@ from ._message import DEFAULT_TIMEOUT, Level, Message, check_positive, to_header
 from ._quic import log
 from ._session import Route, Session
 from ._streams import AsyncReader, AsyncWriter
+from ._trace import Trace
 from ._waiting import Inbox, Signal
 
 
@@ -42,19 +43,30 @@ class Sender(abc.ABC):
         return session, path
 
     async def send(
-        self, body: bytes, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+        self,
+        body: bytes,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
     ) -> None:
         """Starts to send a message, once a connection has room. That is no confirmation; see flush."""
         session, path = await self._pick_within(timeout)
-        session.send(session.number(whole_header(path, body, topic, content_type)) + body, self._receipt)
+        session.send(session.number(whole_header(path, body, topic, content_type, trace)) + body, self._receipt)
         self._in_flight += 1
 
     async def open(
-        self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+        self,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
     ) -> AsyncWriter:
         """Begins a message that is written in parts, once a connection has room."""
         session, path = await self._pick_within(timeout)
-        header = session.number(to_header(path, topic, content_type))
+        header = session.number(to_header(path, topic, content_type, trace))
         return AsyncWriter()._open(session.open(session.link.next_stream(True), header))
 
     def _receipt(self, error: WeidaError | None) -> None:

@@ -15,6 +15,7 @@ from typing import Any
 from . import _address, _udp, _unix
 from ._errors import ClosedError, ConnectError, UntrustedError, WeidaError
 from ._identity import Identity, Trust
+from ._interrupt import shorten
 from ._quic import log
 from ._session import Session, describe
 from ._waiting import Signal
@@ -125,10 +126,11 @@ class Peers:
             return lambda: all(session.link.silent or done(session) for session in self.paths)
 
         try:
-            await self.changed.within(_FLUSH_TIMEOUT, every(lambda session: session.flushed))
-            await self.changed.within(_LINGER, every(lambda session: session.link.all_read()))
+            await self.changed.within(shorten(_FLUSH_TIMEOUT), every(lambda session: session.flushed))
+            await self.changed.within(shorten(_LINGER), every(lambda session: session.link.all_read()))
         finally:
             for session in list(self.paths):
+                session.link.drain()
                 session.link.close(self.close_code(session))
         await asyncio.gather(*self._tasks, return_exceptions=True)
 

@@ -13,6 +13,7 @@ from ._errors import WeidaError
 from ._message import DEFAULT_TIMEOUT, to_header, whole_header
 from ._session import Session
 from ._streams import AsyncWriter
+from ._trace import Trace
 
 if TYPE_CHECKING:
     from ._listener import AsyncListener
@@ -30,6 +31,11 @@ class AsyncPublisher:
         """How many copies were dropped because their subscriber was 8 MiB behind, or too slow for a publication."""
         return self._dropped
 
+    @property
+    def filter_count(self) -> int:
+        """The number of filters, summed over the connected subscribers."""
+        return sum(path == self._path for session in self._subscribers(None) for path, _ in session.filters)
+
     def _subscribers(self, topic: str | None) -> list[Session]:
         return [
             session
@@ -38,10 +44,10 @@ class AsyncPublisher:
             and any(path == self._path and (topic is None or _wire.matches(f, topic)) for path, f in session.filters)
         ]
 
-    def publish(self, body: bytes, *, topic: str = "", content_type: str = "") -> int:
+    def publish(self, body: bytes, *, topic: str = "", content_type: str = "", trace: Trace | None = None) -> int:
         """Queues a copy for each subscriber with a matching filter, and returns how many it queued."""
         self._listener._check_open()
-        header = whole_header(self._path, body, topic, content_type)
+        header = whole_header(self._path, body, topic, content_type, trace)
         body = bytes(body)  # the caller may reuse a bytearray
         copies = 0
         for session in self._subscribers(topic):
@@ -54,14 +60,19 @@ class AsyncPublisher:
         return copies
 
     async def open(
-        self, *, topic: str = "", content_type: str = "", timeout: float | None = DEFAULT_TIMEOUT
+        self,
+        *,
+        topic: str = "",
+        content_type: str = "",
+        trace: Trace | None = None,
+        timeout: float | None = DEFAULT_TIMEOUT,
     ) -> AsyncPublication:
         """Begins a message that is written in parts, to the subscribers that match now.
 
         A subscriber that holds up this call, or a later one of the publication, for timeout seconds loses its copy.
         """
         self._listener._check_open()
-        header = to_header(self._path, topic, content_type)
+        header = to_header(self._path, topic, content_type, trace)
         publication = AsyncPublication()._open(self, timeout)
 
         async def begin(session: Session) -> None:

@@ -31,6 +31,7 @@ from ._message import (
 from ._peers import backoff
 from ._session import Rejected, Route, Session
 from ._standby import Standbys, new_group
+from ._trace import Trace, trace_of
 from ._waiting import Inbox
 
 DEFAULT_CREDIT = 64
@@ -53,6 +54,7 @@ class AsyncProducer(_Dialler):
         id: bytes | None = None,
         topic: str = "",
         content_type: str = "",
+        trace: Trace | None = None,
         timeout: float | None = DEFAULT_TIMEOUT,
     ) -> Level:
         """Returns the level that the broker confirmed.
@@ -70,7 +72,7 @@ class AsyncProducer(_Dialler):
             async with asyncio.timeout(timeout):
                 for attempt in itertools.count(1):
                     session, path = await self._peers.pick(one_way=False)
-                    data = to_stream(path, body, topic, content_type, id)
+                    data = to_stream(path, body, topic, content_type, trace, id)
                     doubts += 1
                     try:
                         confirm, _ = await session.exchange(data, self._max_bytes)
@@ -269,6 +271,7 @@ class AsyncConsumer(_Dialler):
             header.topic or "",
             header.content_type or "",
             subscription.session.peer,
+            trace=trace_of(header),
             id=header.extensions.get(_wire.RECORD_ID),
             attempt=header.delivery_attempt or 1,
             _conclude=lambda processed: conclude(_Outcome.SETTLED if processed else _Outcome.REQUEUED),

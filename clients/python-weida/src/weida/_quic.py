@@ -187,6 +187,10 @@ class Link:
         self._quic.send_ping(0)
         self.wake()
 
+    def drain(self) -> None:
+        """Passes on what has arrived, which close would acknowledge."""
+        self._dispatch()
+
     def close(self, code: Code, reason: str = "") -> None:
         if code in (Code.NO_ERROR, Code.SHUTDOWN) and not self.closure:
             self._acknowledge_now()

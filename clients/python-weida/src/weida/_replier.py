@@ -13,6 +13,7 @@ from ._message import Message, check_positive, to_header, to_message, to_stream
 from ._quic import log
 from ._session import Route, Session
 from ._streams import AsyncReader, AsyncWriter
+from ._trace import Trace
 from ._wire import ErrorCode
 
 _Answer: TypeAlias = Callable[[Session, Arrival], Awaitable[None]]
@@ -25,11 +26,11 @@ class AsyncRequest(AsyncReader):
     _stream: int
     _writer: AsyncWriter | None = None
 
-    def reply(self, *, topic: str = "", content_type: str = "") -> AsyncWriter:
+    def reply(self, *, topic: str = "", content_type: str = "", trace: Trace | None = None) -> AsyncWriter:
         """Begins a reply that is written in parts. It is finished when the handler returns."""
         if self._writer:
             raise ClosedError("the reply has begun already")
-        header = _wire.encode(to_header(None, topic, content_type))
+        header = _wire.encode(to_header(None, topic, content_type, trace))
         self._writer = AsyncWriter()._open(self._session.open(self._stream, header))
         return self._writer
 
@@ -81,7 +82,7 @@ def streaming_route(
 
 def _encode_reply(reply: bytes | Message) -> bytes:
     reply = reply if isinstance(reply, Message) else Message(reply)
-    return to_stream(None, reply.body, reply.topic, reply.content_type)
+    return to_stream(None, reply.body, reply.topic, reply.content_type, reply.trace)
 
 
 class _Replier:

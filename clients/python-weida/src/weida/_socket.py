@@ -15,6 +15,7 @@ from . import _chunks
 from ._cbor import Violation
 
 _READ_BYTES = 64 << 10
+_MAX_DRAIN_READS = 128  # more than a kernel holds, and a limit for a peer that goes on writing
 _CLOSE_CHECK_INTERVAL = 0.25  # seconds
 
 
@@ -101,7 +102,18 @@ class Socket:
 
     def read(self) -> bool:
         """Passes on what has arrived, if the socket is reading. It reports whether there may be more."""
-        if self._raw is None or not self._is_reading:
+        return self._is_reading and self._receive()
+
+    def drain(self) -> None:
+        """Passes on all that the kernel holds, even if flow control has paused the socket."""
+        if sys.platform == "linux":  # macOS would discard what has arrived
+            self.refuse_input()  # so that no later write earns a receipt
+        for _ in range(_MAX_DRAIN_READS):
+            if not self._receive():
+                return
+
+    def _receive(self) -> bool:
+        if self._raw is None or self._has_hung_up:
             return False
         try:
             data = self._raw.recv(_READ_BYTES)

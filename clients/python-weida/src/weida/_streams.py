@@ -13,6 +13,7 @@ from ._errors import RefusedError, UnknownOutcomeError, WeidaError
 from ._flow import Incoming, Outgoing
 from ._message import check_positive
 from ._session import Exchange, Session
+from ._trace import Trace, trace_of
 
 DEFAULT_READ_BYTES = 256 << 10
 
@@ -20,12 +21,13 @@ DEFAULT_READ_BYTES = 256 << 10
 class AsyncReader:
     """A message that may still be arriving. Read it to its end or close it, as `async with` does.
 
-    topic, content_type and peer are those of a Message. Iterating yields the body in parts.
+    topic, content_type, peer and trace are those of a Message. Iterating yields the body in parts.
     """
 
     topic: str
     content_type: str
     peer: str | None
+    trace: Trace | None
 
     def _open(
         self, header: _wire.Data, peer: str | None, payload: Incoming, ended: Callable[[int | None], None]
@@ -34,6 +36,7 @@ class AsyncReader:
         self.topic = header.topic or ""
         self.content_type = header.content_type or ""
         self.peer = peer
+        self.trace = trace_of(header)
         self._payload = payload
         self._loop = asyncio.get_running_loop()
         self._ended: Callable[[int | None], None] | None = ended
@@ -43,13 +46,18 @@ class AsyncReader:
         """Returns what has arrived, up to max_bytes, and b"" at the end of a complete message.
 
         It raises IncompleteError if the rest will not arrive. After TimeoutError, it can be called again.
+        With max_bytes -1, it returns all the rest, whatever its size, and timeout applies to each part.
         """
+        reads_all = max_bytes == -1
         try:
-            data = await self._payload.read(check_positive("max_bytes", max_bytes), timeout)
+            if reads_all:
+                data = await self._payload.read_all(timeout)
+            else:
+                data = await self._payload.read(check_positive("max_bytes", max_bytes), timeout)
         except WeidaError:
             self._end(None)
             raise
-        if not data:
+        if reads_all or not data:
             self._end(self._payload.consumed)
         return data
 
@@ -66,8 +74,11 @@ class AsyncReader:
     def __del__(self) -> None:
         """Frees the stream of a reader that was dropped. Any thread may get here."""
         if getattr(self, "_ended", None):
-            with contextlib.suppress(RuntimeError):  # the loop is closed
-                self._loop.call_soon_threadsafe(self.close)
+            self._close_soon()
+
+    def _close_soon(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self.close)
 
     def __aiter__(self) -> Self:
         return self

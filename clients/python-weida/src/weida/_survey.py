@@ -10,6 +10,7 @@ from ._endpoints import _Dialler
 from ._errors import ConnectError, RefusedError, UnknownOutcomeError, WeidaError
 from ._message import Message, to_message, to_stream
 from ._peers import Slot
+from ._trace import Trace
 
 
 @dataclass(frozen=True)
@@ -24,7 +25,9 @@ class Answer:
 class AsyncSurveyor(_Dialler):
     """Sends each request to all of its addresses. The respondents are ordinary repliers."""
 
-    async def survey(self, body: bytes, *, timeout: float, topic: str = "", content_type: str = "") -> list[Answer]:
+    async def survey(
+        self, body: bytes, *, timeout: float, topic: str = "", content_type: str = "", trace: Trace | None = None
+    ) -> list[Answer]:
         """Returns an answer for each address, in their order, once all have replied or timeout has passed.
 
         A respondent that is down has a ConnectError at once, and one that is late an UnknownOutcomeError.
@@ -32,7 +35,7 @@ class AsyncSurveyor(_Dialler):
         self._peers.start()
         self._peers.check_open()
         slots = self._peers.slots
-        requests = [to_stream(slot.address.path, body, topic, content_type) for slot in slots]
+        requests = [to_stream(slot.address.path, body, topic, content_type, trace) for slot in slots]
         return await asyncio.gather(*(self._answer(slot, requests[i], timeout) for i, slot in enumerate(slots)))
 
     async def _answer(self, slot: Slot, request: bytes, seconds: float) -> Answer:

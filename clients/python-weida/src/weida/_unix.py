@@ -118,6 +118,7 @@ class Link:
         self.dialled = connect is not None
         self.closure: Closure | None = None
         self.credentials = credentials(control)
+        self.accept_waiting: Callable[[], None] = lambda: None  # makes a listener hand over the sockets in its backlog
         self._connect = connect
         self._on_close = on_close
         self._loop = asyncio.get_running_loop()
@@ -200,6 +201,17 @@ class Link:
     def ping(self) -> None:
         """A local peer is never silent."""
 
+    def drain(self) -> None:
+        """Passes on all that the peer has written. The connection must be closed next."""
+        if self.closure:
+            return
+        self.accept_waiting()
+        for stream in [*self._streams.values(), *self._incoming, *self._offered]:
+            stream.socket.drain()
+        self._dispatch()
+        self._reassembly.flush()
+        self._dispatch()
+
     def close(self, code: Code, reason: str = "") -> None:
         if not self.closure:
             self._control.socket.send(_chunks.encode_reset(code))
@@ -237,12 +249,7 @@ class Link:
 
     def lost(self, why: Closure) -> None:
         """Ends the connection after what the peer has already written, for which it has receipts."""
-        for stream in [*self._incoming, *self._offered]:
-            while stream.socket.read():
-                pass
-        self._dispatch()
-        self._reassembly.flush()
-        self._dispatch()
+        self.drain()
         self._finish(why)
 
     def arrived(self, stream: Stream, frame: Frame | None) -> None:
