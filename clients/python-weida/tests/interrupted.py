@@ -62,8 +62,8 @@ async def with_asyncio():
     async with weida.AsyncListener.unix("other"), weida.AsyncPusher(listener.url("/unread")) as pusher:
         await pusher.send(bytes(2_000_000))
         print("stuck", flush=True)
-        while True:
-            await asyncio.sleep(0.1)
+        for _ in range(FOREVER):  # a signal that reaches another thread does not wake the loop
+            await asyncio.sleep(1)
 
 
 {"without_with": without_with, "nested": nested, "asyncio": lambda: asyncio.run(with_asyncio())}[case]()

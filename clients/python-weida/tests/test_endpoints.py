@@ -19,7 +19,7 @@ from weida import _inbound, _quic, _session, _wire
 def test_the_readme_prints_what_it_says(processes):
     text = (pathlib.Path(__file__).parent.parent / "README.md").read_text()
     examples = re.findall(r"```python\n(.*?)```\n\n```text\n(.*?)```", text, re.DOTALL)
-    assert len(examples) == text.count("```python") == 4
+    assert len(examples) == text.count("```python") == 5
     url = Broker(processes).url
     running = [processes.start(sys.executable, "-c", source, url, stderr=subprocess.STDOUT) for source, _ in examples]
     assert [p.communicate(timeout=PATIENCE)[0].decode() for p in running] == [output for _, output in examples]
