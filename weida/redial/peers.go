@@ -155,7 +155,7 @@ func (s *Peers) maintain(sl *slot) {
 		c := sl.conn // only this goroutine writes sl.conn
 		if link, ok := c.Link.(transport.Watched); ok {
 			s.Host.Spawn(func() { s.watchSilence(sl, c, link) })
-			if s.Host.Options.Limits.KeepAlive > replyCheck {
+			if s.Host.Options.Limits.KeepAlive > minPingInterval {
 				s.Host.Spawn(func() { pingWhileRepliesAreDue(sl.ctx, c, link) })
 			}
 		}

@@ -15,6 +15,10 @@ type SharedKey struct {
 	Addresses []string
 }
 
+// minLinkAge is how old a link must be to count. An edge whose hub is slow dials a second link, and then closes one of
+// the two. Until the hub has caught up with their packets, both seem live.
+const minLinkAge = 5 * time.Second
+
 // sharedKeys finds the keys that have several live links. An edge that has crashed leaves a dead link behind, so a link
 // counts only once it has received bytes after the newest one began. It is safe for concurrent use.
 type sharedKeys struct {
@@ -36,7 +40,7 @@ func (k *sharedKeys) find(links []weida.ConnectionStats) map[weida.PeerIdentity]
 	}
 	byPath := map[path][]*weida.ConnectionStats{}
 	for i, link := range links {
-		if !link.Dialled && link.Remote != nil {
+		if !link.Dialled && link.Remote != nil && time.Since(link.Since) >= minLinkAge {
 			p := path{link.Peer, link.Remote.Network()}
 			byPath[p] = append(byPath[p], &links[i])
 		}
