@@ -34,6 +34,7 @@ const (
 
 var (
 	errNoOwner    = errors.New("the queue currently has no owner; send the message again")
+	errDeleted    = errors.New("the queue has been deleted")
 	errBusy       = errors.New("too many concurrent messages")
 	errMoved      = errors.New("the queue has moved to another machine; send the message again")
 	errNotSent    = errors.New("the machine that serves the queue was lost; send the message again")
@@ -49,7 +50,7 @@ type proxy struct {
 	publish    func(weida.PeerIdentity) bool
 	consume    func(weida.PeerIdentity) bool
 	acceptor   *weida.Acceptor
-	cancel     context.CancelFunc
+	cancel     context.CancelCauseFunc
 	forwarding chan struct{} // semaphore for messages being forwarded
 	consumers  consumers
 
@@ -108,7 +109,7 @@ func (n *Node) updateProxies(ctx context.Context) {
 	}
 	for path, e := range n.proxies {
 		if !exists[path] {
-			e.cancel()
+			e.cancel(errDeleted)
 			delete(n.proxies, path)
 		} else {
 			e.updateRoute(ctx)
@@ -143,7 +144,7 @@ func orAllowAll(allowed func(weida.PeerIdentity) bool) func(weida.PeerIdentity) 
 
 // openProxy claims the path of a queue.
 func (n *Node) openProxy(ctx context.Context, q Queue) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	e := &proxy{
 		node: n, path: q.Spec.Path, cancel: cancel, forwarding: make(chan struct{}, maxForwards),
 		consumers: consumers{},
@@ -154,7 +155,7 @@ func (n *Node) openProxy(ctx context.Context, q Queue) {
 		e.handleOneWay(ctx, in)
 	})
 	if err != nil { // the previous proxy has not released the path yet
-		cancel()
+		cancel(err)
 		return
 	}
 	n.proxies[e.path] = e
@@ -267,6 +268,10 @@ func (e *proxy) serve(ctx context.Context) {
 		case err != nil:
 			for s := range e.consumers {
 				e.node.refuseIfUnknown(e.path, s.consumer)
+				// Credit is counted per link, so a consumer needs a new one for the next queue at this path.
+				if errors.Is(context.Cause(ctx), errDeleted) {
+					s.consumer.Disconnect(errDeleted.Error())
+				}
 			}
 			return
 		case in.Subscription != nil:

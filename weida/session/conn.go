@@ -77,6 +77,8 @@ type Conn struct {
 	// are guarded by ns.subs.mu.
 	members map[string]*Member
 	filters int
+	// earlyCredit holds the grants for paths that have no queue yet, oldest first. It is guarded by ns.subs.mu.
+	earlyCredit []wire.Credit
 	// Queue sends complete messages on behalf of dialling endpoints.
 	Queue *sendqueue.Queue
 	// arrivals keeps incoming transfers in stream order.

@@ -249,4 +249,8 @@ func (in Incoming) refuse(stop uint64, answer wire.ErrorCode) {
 		in.Request.body.stop(stop)
 		in.Request.refuse(answer, "")
 	}
+	if e := in.Subscription; e != nil && e.Kind == Granted { // the next queue at the path gets it
+		of := wire.Subscription{Endpoint: e.Consumer.path, Filter: e.Filter}
+		e.Consumer.conn.keepCredit(wire.Credit{Subscription: of, Limit: e.Limit})
+	}
 }

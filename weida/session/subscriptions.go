@@ -267,7 +267,7 @@ func (c *Conn) subscribe(path, filter string) {
 			e.Joined(c)
 		}
 		if m.notified == e {
-			c.notify(e, m, SubscriptionEvent{Kind: Subscribed, Filter: filter})
+			c.announce(e, m, filter)
 		} else {
 			c.replay(e, m)
 		}
@@ -282,7 +282,15 @@ func (c *Conn) replay(e *Endpoint, m *Member) {
 	filters := slices.Clone(m.Filters)
 	c.ns.subs.mu.RUnlock()
 	for _, f := range filters {
-		c.notify(e, m, SubscriptionEvent{Kind: Subscribed, Filter: f})
+		c.announce(e, m, f)
+	}
+}
+
+// announce tells e of a subscription, and of the credit that it got before e existed. The caller holds c.control.
+func (c *Conn) announce(e *Endpoint, m *Member, filter string) {
+	c.notify(e, m, SubscriptionEvent{Kind: Subscribed, Filter: filter})
+	if limit := c.takeCredit(m.Path, filter); limit > 0 {
+		c.notify(e, m, SubscriptionEvent{Kind: Granted, Filter: filter, Limit: limit})
 	}
 }
 
@@ -299,6 +307,7 @@ func (c *Conn) notify(e *Endpoint, m *Member, event SubscriptionEvent) {
 
 // unsubscribe removes a filter, if present.
 func (c *Conn) unsubscribe(path, filter string) {
+	c.takeCredit(path, filter)
 	s := &c.ns.subs
 	s.mu.Lock()
 	m := c.members[path]
@@ -335,15 +344,22 @@ func (s *subscriptions) removeLocked(m *Member) {
 	}
 }
 
-// credit passes a grant to the queue acceptor at its path, if there is one.
+// credit passes a grant to the queue acceptor at its path, or keeps it while the path has no endpoint.
 func (c *Conn) credit(credit wire.Credit) {
 	e := c.ns.Find(credit.Endpoint)
-	if e == nil || !e.WantsEvents {
+	if e == nil {
+		c.keepCredit(credit)
+		return
+	}
+	if !e.WantsEvents {
 		return
 	}
 	c.ns.subs.mu.Lock()
 	m := c.memberLocked(credit.Endpoint)
 	c.ns.subs.mu.Unlock()
+	if m.notified != e { // the grant has overtaken ReplaySubscriptions, which will now skip m
+		c.replay(e, m)
+	}
 	c.notify(e, m, SubscriptionEvent{Kind: Granted, Filter: credit.Filter, Limit: credit.Limit})
 }
 

@@ -52,6 +52,7 @@ func (n *brokerNode) launch(r *consumerRig) {
 type queueSetup struct {
 	maxAttempts, maxUnsettled int
 	idleTimeout               string
+	waitForQueues             bool
 }
 
 func (r *consumerRig) isCluster() bool { return r.size > 1 }
@@ -91,8 +92,10 @@ func (r *consumerRig) start(s queueSetup) {
 			listen = [%q]
 			socket = "none"
 			idle_timeout = %q
+			wait_for_queues = %t
 			%s
-			`, testaddr.Reserve(r.T), n.dir, testaddr.Reserve(r.T), cmp.Or(s.idleTimeout, "30s"), sections[i]), 0o600))
+			`, testaddr.Reserve(r.T), n.dir, testaddr.Reserve(r.T), cmp.Or(s.idleTimeout, "30s"), s.waitForQueues,
+			sections[i]), 0o600))
 	}
 	r.launch()
 	if r.isCluster() {
@@ -213,7 +216,7 @@ func (r *consumerRig) until(what string, condition func(q, dead brokerapi.Queue)
 		queues, err := client.Queues(r.Context())
 		clear(known)
 		for _, q := range queues {
-			if !q.Unknown {
+			if !q.Unknown && (q.Path == "/q" || q.Path == "/dead") {
 				known[q.Path] = q
 			}
 		}

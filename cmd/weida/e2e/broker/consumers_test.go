@@ -54,6 +54,34 @@ func TestConsumerBehaviour(t *testing.T) {
 	}
 	run("cluster", 3, onCluster)
 	run("cluster", 3, clusterScenarios())
+	switch {
+	case !testing.Short():
+		run("one broker", 1, startOrderScenarios(everyStartOrder))
+		run("cluster", 3, startOrderScenarios(everyStartOrder))
+	case flag.NArg() == 0:
+		run("one broker", 1, startOrderScenarios(consumerFirst))
+		fallthrough
+	default:
+		run("cluster", 3, startOrderScenarios(consumerFirst))
+	}
+}
+
+// startOrderScenarios has consumers that wait for a missing queue, and consumers that are refused and try again.
+func startOrderScenarios(orders []string) map[string]func(*consumerRig) {
+	scenarios := map[string]func(*consumerRig){}
+	add := func(name string, kind clientKind, waitForQueues bool) {
+		scenarios["start order, "+name] = func(r *consumerRig) { r.startInOrders(orders, kind, waitForQueues) }
+	}
+	add("waiting consumers", programs, true)
+	if otherClient := flag.NArg() > 0; otherClient {
+		return scenarios
+	}
+	add("refused hubs", edgeAndHub, false)
+	if !testing.Short() {
+		add("refused consumers", programs, false)
+		add("waiting hubs", edgeAndHub, true)
+	}
+	return scenarios
 }
 
 // defaultPrefetch is that of every client.
@@ -167,9 +195,7 @@ func consumerScenarios() map[string]func(*consumerRig) {
 			names := r.send(40, "wait 20")
 			p := r.consume()
 			p.AwaitText(p.Out, weidatest.Contains(names[5]))
-			for _, n := range r.nodes {
-				n.process.Kill()
-			}
+			r.killAll()
 			r.launch()
 			names = append(names, r.send(10, "wait 0")...)
 			r.await(0, 0)
