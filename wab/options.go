@@ -23,6 +23,9 @@ type Options struct {
 	// SegmentBytes is the size of a segment file, at least 64 KiB; default 16 MiB. It is capped at
 	// an eighth of a shard's share of MaxBytes. An oversized record gets a larger segment.
 	SegmentBytes int64
+	// GrowSegments starts each run with segments of 256 KiB, which grow to SegmentBytes as they are used up. An idle
+	// log then takes little space, and a busy one has a few more files.
+	GrowSegments bool
 	// GroupRecords and GroupBytes bound one group commit; defaults 16,384 records and 4 MiB.
 	// A group holds at least one record, whatever its size.
 	GroupRecords int

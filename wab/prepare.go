@@ -15,6 +15,13 @@ import (
 // urgentBytes is the size at which zero-filling may stop if a producer is waiting for the segment.
 const urgentBytes = 4 << 20
 
+// With Options.GrowSegments, a segment has segmentGrowth times the size of those that the run has used up, and at
+// least firstSegmentBytes.
+const (
+	firstSegmentBytes = 256 << 10
+	segmentGrowth     = 8
+)
+
 // preparer creates the next segment in the background, so that rotation needs no I/O on the commit
 // path. Its fields are guarded by mu.
 type preparer struct {
@@ -28,6 +35,7 @@ type preparer struct {
 	// beforeShrink is set while Shard.shrink is pending. It ends the group that is gathering.
 	beforeShrink func()
 	retiredUpTo  uint64 // the last segment number before the latest shrink
+	usedUpBytes  int64  // the total size of the segments that activateLocked has replaced
 }
 
 // run prepares segments until the shard stops.
@@ -126,7 +134,7 @@ func (p *preparer) makeSegment(number uint64, spare *segmentFile, want int64) (*
 
 // plan chooses the size and the header of f.
 func (p *preparer) plan(plan *segfile.Plan, f *segmentFile, want int64) error {
-	plan.Size = max(p.log.limits.segmentBytes.Load(), sizeFor(want))
+	plan.Size = max(p.usualSize(), sizeFor(want))
 	// Shrink the segment if it would exceed MaxBytes.
 	if room := p.log.limits.maxBytes.Load() - p.log.diskBytes(); plan.Size > room && plan.Size > plan.Filled {
 		plan.Size = max(room/segment.SectorBytes*segment.SectorBytes, plan.Filled)
@@ -150,6 +158,17 @@ func (p *preparer) plan(plan *segfile.Plan, f *segmentFile, want int64) error {
 		Progress: p.wantProgress || p.log.opts.WideSources,
 	}
 	return nil
+}
+
+// usualSize returns the size of the next segment, unless a record needs more or the log has less.
+func (p *preparer) usualSize() int64 {
+	full := p.log.limits.segmentBytes.Load()
+	if !p.log.opts.GrowSegments {
+		return full
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return min(full, max(firstSegmentBytes, segmentGrowth*p.usedUpBytes))
 }
 
 func (p *preparer) segmentAwaited() bool {
@@ -179,6 +198,7 @@ func (p *preparer) rotateLocked(n int64) error {
 // activateLocked closes the active segment and replaces it with the prepared one.
 func (p *preparer) activateLocked() {
 	if p.active != nil {
+		p.usedUpBytes += p.active.size
 		p.active.stopWriting()
 	}
 	p.active, p.next = p.next, nil
@@ -209,6 +229,16 @@ func (p *preparer) awaitSegmentLocked() error {
 		return p.err
 	}
 	return nil
+}
+
+// roomLocked returns the error that a group of n bytes would get for lack of a segment.
+func (p *preparer) roomLocked(n int64) error {
+	for _, f := range []*segmentFile{p.active, p.next} {
+		if f != nil && f.holds(n) {
+			return nil
+		}
+	}
+	return p.err
 }
 
 // acceptingLocked reports whether a segment is available for appends, or is being prepared.

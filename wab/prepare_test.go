@@ -50,3 +50,33 @@ func TestZeroFillingYieldsToAFasterProducer(t *testing.T) {
 		verify(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), l, true, "a power cut")
 	})
 }
+
+func TestSegmentsGrowWithUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 3 << 20
+		disk, l := vfstest.NewDisk(), NewLedger()
+		opts := crashOptions()
+		opts.FS, opts.SegmentBytes, opts.MaxBytes, opts.GrowSegments = disk, size, 16*size, true
+		log, err := wab.Open("", opts)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		wantPrepared := func(want int) {
+			t.Helper()
+			synctest.Wait()
+			unsealed := files(t, disk, "shard_00", ".wab")
+			if content, err := disk.Bytes(unsealed[1]); len(content) != want {
+				t.Errorf("the prepared segment has %d bytes, want %d: %v", len(content), want, err)
+			}
+		}
+		wantPrepared(256 << 10)
+		for _, n := range []int{100, 400_000, 200_000, 200_000} { // one is larger than a first segment
+			if err := l.Push(log.Shards()[0], record.Durable, l.Payload(n)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantPrepared(size)
+		verify(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), l, true, "a power cut")
+	})
+}

@@ -78,6 +78,17 @@ func (s *Shard) lockToAppend(bytes int64) {
 	s.commit.vetoed = vetoed
 }
 
+// CheckRoom returns the error that appending a payload of that size would get at present, such as ErrFull. It asks
+// Options.Admit as an append does. It reserves nothing, so an append may fail although it has returned nil.
+func (s *Shard) CheckRoom(bytes int64) error {
+	s.lockToAppend(bytes)
+	defer s.mu.Unlock()
+	if err := s.commit.admitLocked(bytes); err != nil {
+		return err
+	}
+	return s.preparer.roomLocked(segment.GroupOverheadBytes + bytes)
+}
+
 // NewReader returns a reader whose first record is the first one at or after from.
 func (s *Shard) NewReader(from Position) *Reader { return segfile.NewReader(readable{s}, from) }
 

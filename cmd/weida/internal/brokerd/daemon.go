@@ -228,7 +228,7 @@ func (d *daemon) store(q *Queue) (broker.Store, error) {
 	disk := cmp.Or(q.MaxDiskBytes, wholeDisk)
 	o := wabstore.Options{
 		Window: q.KnownIDs, SlackBytes: min(maxSlack, disk/slackShare),
-		Log: wab.Options{MaxBytes: disk, MinFreeBytes: free, Observer: d.observer(q.Path)},
+		Log: wab.Options{MaxBytes: disk, MinFreeBytes: free, GrowSegments: true, Observer: d.observer(q.Path)},
 	}
 	if q.Durability == Written {
 		o.Durability = record.Buffered

@@ -118,3 +118,19 @@ func TestOwnDataDirectoryIsTightened(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEmptyQueueTakesLittleSpace(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "d")
+	_, stop := serve(t, dir, "no such attribute")
+	defer stop()
+	var segments []string
+	launchtest.Until(t, "the active and the prepared segment", func() bool {
+		segments, _ = filepath.Glob(filepath.Join(dir, "queues", "*", "*", "*.wab"))
+		return len(segments) == 2
+	})
+	for _, name := range segments {
+		if content, err := os.ReadFile(name); err != nil || len(content) > 400<<10 {
+			t.Errorf("%s has %d bytes: %v", name, len(content), err)
+		}
+	}
+}
