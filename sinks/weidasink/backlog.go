@@ -12,14 +12,15 @@ type backlog struct {
 }
 
 // reportBacklog implements sinks.Abilities.Backlog. Each batch carries the figure. If none has carried the last
-// one, as at the end of a backlog or during a pause, an empty batch does.
+// one, as at the end of a backlog or during a pause, an empty batch does. It is not sent while a confirm is due,
+// because the hub is busy then.
 func (s *Sink) reportBacklog(records uint64) {
 	previous := s.backlog.current.Swap(records + 1)
 	if s.requester.PeerCount() == 0 {
 		s.connectInBackground()
 		return
 	}
-	if previous == s.backlog.told.Load() {
+	if previous == s.backlog.told.Load() || s.window.Busy() {
 		return
 	}
 	s.mu.Lock()
@@ -32,7 +33,7 @@ func (s *Sink) reportBacklog(records uint64) {
 		defer s.backlog.telling.Store(false)
 		ctx, cancel := context.WithTimeout(context.Background(), s.set.Timeout)
 		defer cancel()
-		meta, body := s.encode(nil)
+		meta, body := s.encode(request{})
 		if confirm, err := s.requester.Request(ctx, meta, body); err == nil { // no record depends on it
 			_, _ = confirm.Collect(0)
 		}

@@ -21,13 +21,18 @@ type unsentError struct{ error }
 
 func (e unsentError) Unwrap() error { return e.error }
 
+// request is a batch, or an inquiry whether the receiver has room for its only record.
+type request struct {
+	records   []uplink.Record
+	isInquiry bool
+}
+
 // sendBatches sends the records that have no outcome yet, in as few batches as the limits allow, until one fails.
 // It reports whether the peer understands batches.
 func (a *attempt) sendBatches() (understood bool) {
 	records, places := a.outgoing()
 	for len(records) > 0 && a.stop.Load() == nil {
-		n := min(uplink.Fitting(records), cmp.Or(a.sink.set.MaxInFlight, uplink.MaxRecords))
-		confirm, refused, err := a.exchangeInWindow(records[:n])
+		n, confirm, refused, err := a.sendFirst(records)
 		if errors.Is(err, errNoBatches) {
 			a.sink.needsOrder.Store(false)
 			return false
@@ -52,7 +57,8 @@ func (a *attempt) conclude(places []int, o sinks.Outcome) {
 	for _, i := range places {
 		a.out[i] = o
 	}
-	if stopsBatch(o) {
+	breaksOrder := a.batch.KeepOrder && o.Verdict != sinks.Delivered
+	if stopsBatch(o) || breaksOrder {
 		a.stop.CompareAndSwap(nil, &o)
 	}
 }
@@ -99,42 +105,70 @@ func headOf(r *record.Record) *uplink.Head {
 	return head
 }
 
-// exchangeInWindow is exchangeBatch once a busy hub has room. Waiting for that is no stall, because the batches
-// in flight have their own timeouts.
-func (a *attempt) exchangeInWindow(records []uplink.Record) (*weida.IncomingMeta, uplink.Refusals, error) {
+// sendFirst sends the first n records as one batch, and returns the answer. n is at least 1.
+func (a *attempt) sendFirst(records []uplink.Record) (
+	n int, confirm *weida.IncomingMeta, refused uplink.Refusals, err error,
+) {
+	s := a.sink
+	n = min(uplink.Fitting(records), cmp.Or(s.set.MaxInFlight, uplink.MaxRecords))
+	if err := a.enterWindow(); err != nil {
+		return n, nil, nil, err
+	}
+	defer s.window.Leave()
+	n = s.slowStart.fitting(records[:n]) // only now, because a batch may have been refused during the wait
+	if n == 0 {
+		n = 1
+		confirm, refused, err = a.exchangeAndAdapt(request{records: records[:n], isInquiry: true})
+		if err != nil || len(refused) > 0 {
+			return n, confirm, refused, err
+		}
+	}
+	confirm, refused, err = a.exchangeAndAdapt(request{records: records[:n]})
+	return n, confirm, refused, err
+}
+
+// enterWindow waits until a busy hub has room. That is no stall, because the batches in flight have their own timeouts.
+func (a *attempt) enterWindow() error {
 	window := &a.sink.window
 	for retry := window.Enter(); retry != nil; retry = window.Enter() {
 		select {
 		case <-retry:
 		case <-time.After(min(time.Second, a.sink.set.Timeout/4)):
 		case <-a.ctx.Done():
-			return nil, nil, context.Cause(a.ctx)
+			return context.Cause(a.ctx)
 		}
 		a.batch.Progress()
 		a.timer.Start(time.Now())
 	}
-	defer window.Leave()
-	confirm, refused, err := a.exchangeBatch(records)
+	return nil
+}
+
+// exchangeAndAdapt is exchangeBatch, and adapts the number and the size of later batches to the answer.
+func (a *attempt) exchangeAndAdapt(r request) (*weida.IncomingMeta, uplink.Refusals, error) {
+	s := a.sink
+	confirm, refused, err := a.exchangeBatch(r)
 	if err == nil {
 		share, _ := confirm.Extension(uplink.BatchExtension)
-		window.Resize(share)
-		a.sink.needsOrder.Store(uplink.NeedsOrder(share))
+		s.window.Resize(share)
+		s.needsOrder.Store(uplink.NeedsOrder(share))
+		s.slowStart.answered(r.records, refused)
 	} else if reply, ok := errors.AsType[*weida.ReplyError](err); ok && reply.Code == uplink.CodeLater {
-		window.Resize(uplink.Share(1, false))
+		s.window.Resize(uplink.Share(1, false))
+		s.slowStart.answered(r.records, uplink.Refusals{{Count: len(r.records)}})
 	}
 	return confirm, refused, err
 }
 
 // exchangeBatch sends one batch and reads its confirm. If a stopping node refuses it unread, the next one gets it.
-func (a *attempt) exchangeBatch(records []uplink.Record) (*weida.IncomingMeta, uplink.Refusals, error) {
+func (a *attempt) exchangeBatch(r request) (*weida.IncomingMeta, uplink.Refusals, error) {
 	s := a.sink
 	if s.set.MaxInFlight > 0 {
-		if s.batchSlots.Acquire(a.ctx, int64(len(records))) != nil {
+		if s.batchSlots.Acquire(a.ctx, int64(len(r.records))) != nil {
 			return nil, nil, context.Cause(a.ctx)
 		}
-		defer s.batchSlots.Release(int64(len(records)))
+		defer s.batchSlots.Release(int64(len(r.records)))
 	}
-	meta, body := s.encode(records)
+	meta, body := s.encode(r)
 	for tries := 0; ; tries++ {
 		t, reply, err := s.requester.Open(a.ctx, meta)
 		if errors.Is(err, weida.ErrUnsupported) {
@@ -143,7 +177,7 @@ func (a *attempt) exchangeBatch(records []uplink.Record) (*weida.IncomingMeta, u
 			return nil, nil, unsentError{err}
 		}
 		unwritten := a.write(t, body) // the reply decides, even so
-		confirm, refused, err := readConfirm(reply, len(records))
+		confirm, refused, err := readConfirm(reply, len(r.records))
 		switch {
 		case a.ctx.Err() != nil: // a link that is being torn down is unreliable
 			return nil, nil, context.Cause(a.ctx)
@@ -155,9 +189,15 @@ func (a *attempt) exchangeBatch(records []uplink.Record) (*weida.IncomingMeta, u
 	}
 }
 
-// encode returns the request for a batch.
-func (s *Sink) encode(records []uplink.Record) (weida.Meta, []byte) {
-	header, body := s.codec.Encode(records)
+// encode returns the header and the body of a request.
+func (s *Sink) encode(r request) (_ weida.Meta, body []byte) {
+	var header uplink.Header
+	if r.isInquiry {
+		header, body = s.codec.Encode(nil)
+		header.Inquiry = payloadBytes(r.records)
+	} else {
+		header, body = s.codec.Encode(r.records)
+	}
 	header.Backlog = s.backlog.current.Load()
 	s.backlog.told.Store(header.Backlog)
 	return weida.Meta{

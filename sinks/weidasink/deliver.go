@@ -97,8 +97,8 @@ func (a *attempt) fillUnsent() {
 		return
 	}
 	unsent := *first
-	if unsent.Verdict == sinks.Split {
-		unsent.Verdict = sinks.Retry
+	if unsent.Verdict == sinks.Split || unsent.Verdict == sinks.Reject {
+		unsent = sinks.Outcome{Verdict: sinks.Retry}
 	}
 	unsent.Unsent = true
 	unsent.Reason = sinks.CleanReason("not sent: " + first.Reason)

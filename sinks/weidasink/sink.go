@@ -61,6 +61,7 @@ type Sink struct {
 	batchSlots *semaphore.Weighted
 	codec      uplink.Codec
 	window     uplink.Window
+	slowStart  *slowStart
 	backlog    backlog
 	needsOrder atomic.Bool  // the last confirm asked for it, or none has come yet
 	confirmed  atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
@@ -95,6 +96,7 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 	s := &Sink{
 		set: set, slots: semaphore.NewWeighted(int64(cmp.Or(set.MaxInFlight, usualStreams))),
 		batchSlots: semaphore.NewWeighted(int64(set.MaxInFlight)),
+		slowStart:  newSlowStart(len(set.urls)),
 		dialLock:   make(chan struct{}, 1),
 		dialing:    map[string]bool{},
 	}

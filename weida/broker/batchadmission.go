@@ -65,10 +65,19 @@ func (s *queueServer) handleBatch(ctx, replyCtx context.Context, in *weida.Incom
 	defer func() { _ = in.Close() }() // it always returns nil
 	memory := &holding{from: in.Body()}
 	defer func() { in.Body().Release(memory.bytes) }()
-	messages, err := s.readBatch(ctx, in.Body(), memory)
+	text, _ := in.Meta().Extension(uplink.BatchExtension)
+	header, err := uplink.ParseHeader(text)
+	var messages []*Message
+	if err == nil {
+		messages, err = s.readBatch(ctx, in.Body(), header, memory)
+	}
 	if err != nil {
 		s.countRefusal()
 		s.refuseBatch(in, cmp.Or(retiredIfDone(ctx), err))
+		return
+	}
+	if header.Inquiry > 0 {
+		s.answerInquiry(replyCtx, in, header.Inquiry)
 		return
 	}
 	b := s.admitBatch(messages)
@@ -86,8 +95,12 @@ func (s *queueServer) handleBatch(ctx, replyCtx context.Context, in *weida.Incom
 			refused.Add(place, false, err.Error())
 		}
 	}
+	s.confirmBatch(replyCtx, in, refused)
+}
+
+func (s *queueServer) confirmBatch(ctx context.Context, in *weida.IncomingRequest, refused uplink.Refusals) {
 	confirm := weida.Meta{Achieved: weida.Some(s.level), Extensions: []weida.Extension{{Key: uplink.BatchExtension}}}
-	if err := in.Respond(replyCtx, confirm, refused.Encode()); err != nil {
+	if err := in.Respond(ctx, confirm, refused.Encode()); err != nil {
 		s.log.Debug("a confirm could not be sent", "error", err)
 	}
 }
@@ -111,13 +124,10 @@ func (s *queueServer) refuseBatch(in *weida.IncomingRequest, err error) {
 }
 
 // readBatch returns all messages of a batch, or none.
-func (s *queueServer) readBatch(ctx context.Context, t *weida.IncomingTransfer, memory *holding) ([]*Message, error) {
+func (s *queueServer) readBatch(ctx context.Context, t *weida.IncomingTransfer, header uplink.Header, memory *holding) (
+	[]*Message, error,
+) {
 	defer context.AfterFunc(ctx, func() { _ = t.Close() })() // it always returns nil
-	text, _ := t.Meta().Extension(uplink.BatchExtension)
-	header, err := uplink.ParseHeader(text)
-	if err != nil {
-		return nil, err
-	}
 	if need := header.Memory() + contentLen(t); t.MaxHold() > 0 && need > t.MaxHold() {
 		return nil, fmt.Errorf("%w: %w", uplink.ErrTooLarge, errNoMemory)
 	}

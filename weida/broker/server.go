@@ -21,6 +21,7 @@ type queueServer struct {
 	path      string
 	acceptor  *weida.Acceptor
 	store     Store
+	storeMu   sync.Mutex // held during calls that change the store
 	level     wire.Level
 	forwarded bool // see QueueOptions.Forwarded
 	log       *slog.Logger
@@ -243,7 +244,9 @@ func (s *queueServer) step() bool {
 	s.mu.Unlock()
 	var errs []error
 	if len(ops) > 0 {
+		s.storeMu.Lock()
 		errs = s.store.Append(ops)
+		s.storeMu.Unlock()
 	}
 	s.mu.Lock()
 	if len(ops) > 0 {

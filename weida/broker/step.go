@@ -46,6 +46,12 @@ func (q *Queue) Step() []Op {
 	return q.inFlight
 }
 
+// retrySettlements makes the failed settlements due, which otherwise wait for another change.
+func (q *Queue) retrySettlements() {
+	q.ops = append(q.retryOps, q.ops...)
+	q.retryOps = nil
+}
+
 // Done completes the step in flight, if any, with the result of Store.Append, and returns the
 // pending effects.
 //

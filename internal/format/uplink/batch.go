@@ -30,13 +30,19 @@ type Header struct {
 	Bytes int
 	// Backlog is one more than the records that wait at the sender, or 0 if it does not say.
 	Backlog uint64
+	// Inquiry, unless it is 0, asks whether a payload of that many bytes would be stored. The batch has no records.
+	Inquiry int
 }
 
 // String returns the encoded header.
 func (h Header) String() string {
 	b := binary.AppendUvarint(nil, uint64(h.Records))
 	b = binary.AppendUvarint(b, uint64(h.Bytes))
-	return string(binary.AppendUvarint(b, h.Backlog))
+	b = binary.AppendUvarint(b, h.Backlog)
+	if h.Inquiry > 0 {
+		b = binary.AppendUvarint(b, uint64(h.Inquiry))
+	}
+	return string(b)
 }
 
 // ParseHeader is the inverse of String. It ignores what follows the fields that it knows.
@@ -52,7 +58,11 @@ func ParseHeader(text string) (Header, error) {
 		return Header{}, fmt.Errorf("%w: it has %d records and %d bytes, and the limits are %d and %d", ErrTooLarge,
 			records, size, MaxRecords, MaxBytes)
 	}
-	return Header{Records: int(records), Bytes: int(size), Backlog: backlog}, nil
+	h := Header{Records: int(records), Bytes: int(size), Backlog: backlog}
+	if inquiry, _ := binary.Uvarint(c.rest); records == 0 && inquiry <= record.MaxBytes { // 0 if it is absent
+		h.Inquiry = int(inquiry)
+	}
+	return h, nil
 }
 
 // MaxBodyBytes returns the most that the batch may take after compression.

@@ -46,6 +46,13 @@ func (w *Window) Enter() (retry <-chan struct{}) {
 	return w.left
 }
 
+// Busy reports whether any place is taken.
+func (w *Window) Busy() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.inFlight > 0
+}
+
 // Resize applies the BatchExtension of a confirm. An empty one lifts the limit. Leave must follow.
 func (w *Window) Resize(share string) {
 	w.mu.Lock()

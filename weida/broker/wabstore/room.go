@@ -39,6 +39,19 @@ func (s *Store) room() *room {
 	return r
 }
 
+// MakeRoom compacts a full log as Append does, and reports whether a message with a body of that size then fits.
+func (s *Store) MakeRoom(bodyBytes int) bool {
+	if s.loaded && s.room().tight() {
+		s.backlog.Compact(true)
+	}
+	return s.room().after(bodyBytes) >= messageRoom
+}
+
+// after returns what a message would leave.
+func (r *room) after(bodyBytes int) float64 {
+	return r.left - float64(broker.MessageCharge+bodyBytes)/r.segment
+}
+
 func (r *room) tight() bool { return r.left < tightRoom }
 
 // spare returns the bytes that can be written without taking compaction's room.
@@ -49,7 +62,7 @@ func (r *room) take(op broker.Op) error {
 	left, need := r.left, float64(settlementRoom)
 	switch op.Kind {
 	case broker.OpAdmit:
-		left, need = left-float64(broker.MessageCharge+len(op.Message.Body))/r.segment, messageRoom
+		left, need = r.after(len(op.Message.Body)), messageRoom
 	case broker.OpAttempt:
 		need = attemptRoom
 	}

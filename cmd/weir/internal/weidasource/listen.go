@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
 	"github.com/weir-agent/weir/weida/wire"
@@ -138,6 +139,9 @@ func (s *Source) keep(peer weida.PeerIdentity, a arrival) (uplink.Refusals, erro
 		a.records[i].Peer = name // whatever it has claimed
 	}
 	s.fleet.heard(name, a.header.Backlog, time.Now())
+	if a.header.Inquiry > 0 {
+		return s.answerInquiry(a.header.Inquiry)
+	}
 	refused, err := s.store.append(a.records).wait()
 	if err != nil {
 		s.hub.Trouble(err.Error())
@@ -145,6 +149,25 @@ func (s *Source) keep(peer weida.PeerIdentity, a arrival) (uplink.Refusals, erro
 	}
 	s.account(a, refused)
 	return refused, nil
+}
+
+// answerInquiry is like keep for a payload of that size, but stores nothing.
+func (s *Source) answerInquiry(payloadBytes int) (refused uplink.Refusals, err error) {
+	if payloadBytes > maxPayloadBytes { // the record itself gets the final refusal
+		return nil, nil
+	}
+	err = s.hub.Log.CheckRoom(int64(payloadBytes + uplink.MaxEnvelopeBytes))
+	switch {
+	case err == nil:
+		return nil, nil
+	case errors.Is(err, wab.ErrFull) && int64(payloadBytes) > s.store.largeBytes():
+		s.refused.Add(1)
+		s.hub.Trouble(doesNotFit(payloadBytes))
+		refused.Add(0, false, doesNotFit(payloadBytes))
+		return refused, nil
+	}
+	s.hub.Trouble(err.Error())
+	return nil, forPeer(err)
 }
 
 func (s *Source) confirm(in *weida.IncomingRequest, ofBatch bool, refused uplink.Refusals) {

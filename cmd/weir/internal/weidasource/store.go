@@ -140,6 +140,11 @@ func (s *store) largeBytes() int64 { return s.maxBytes() / 4 }
 
 func (s *store) isLarge(r *uplink.Record) bool { return int64(len(r.Payload)) > s.largeBytes() }
 
+func doesNotFit(payloadBytes int) string {
+	const reason = "a record of %d bytes does not fit into the hub's buffer: raise the hub's wab.max_bytes"
+	return fmt.Sprintf(reason, payloadBytes)
+}
+
 // append appends records in their order.
 func (s *store) append(records []uplink.Record) *appending {
 	a := new(appending)
@@ -159,8 +164,7 @@ func (s *store) append(records []uplink.Record) *appending {
 			wait, a.err = s.appendByPosition(to, run)
 		}
 		if errors.Is(a.err, wab.ErrFull) && s.isLarge(&run[0]) { // it is alone in its run, and must not block others
-			const reason = "a record of %d bytes does not fit into the hub's buffer: raise the hub's wab.max_bytes"
-			a.refused.Add(at, false, fmt.Sprintf(reason, len(run[0].Payload)))
+			a.refused.Add(at, false, doesNotFit(len(run[0].Payload)))
 			a.err = nil
 			at++
 			continue
