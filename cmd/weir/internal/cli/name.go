@@ -48,7 +48,7 @@ func newNameList(s streams) *cobra.Command {
 		}
 		var names []admin.Name
 		if err := json.Unmarshal(body, &names); err != nil {
-			return fmt.Errorf("decode the daemon's response: %w: if there are very many names, ask for one", err)
+			return fmt.Errorf("decode the daemon's response: %w", err)
 		}
 		if *asJSON {
 			return json.NewEncoder(&safeJSON{out: s.out}).Encode(names)

@@ -42,8 +42,6 @@ func newAdminClient(path string) *adminClient {
 	}}
 }
 
-const maxResponseBytes = 16 << 20
-
 // request sends a request and returns the response body. body may be nil.
 func (c *adminClient) request(ctx context.Context, method, path string, body io.Reader) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://weir"+path, body)
@@ -59,7 +57,7 @@ func (c *adminClient) request(ctx context.Context, method, path string, body io.
 			dialHint(err, "only weir's own user and root may use it"))
 	}
 	defer resp.Body.Close()
-	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	respBody, err := io.ReadAll(resp.Body) // the daemon's settings limit its size
 	if err != nil {
 		return nil, fmt.Errorf("admin socket %s: %w", c.path, err)
 	}
