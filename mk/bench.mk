@@ -19,7 +19,7 @@ measure: build sinks-servers $(addprefix $(BIN)/,bolt-bench collector-bench grpc
 	$(GO) test -vet=off -p 1 -run '^$$' -bench 'Deliver$$' -benchtime 1s -count 3 $(SERVER_SINKS)
 	$(BIN)/weir-bench order --records 30000 --unique-keys 100000 --duration 5s
 	$(BIN)/weir-bench forward --records 100000 --duration 1s --only 'nearby|100 ms|in order|idle'
-	$(BIN)/weir-bench forward --passes 1 --only edges
+	$(BIN)/weir-bench forward --passes 1 --only 'edges|an edge'
 	$(BIN)/weir-bench trouble --outage 20s --bytes 200000
 	$(BIN)/weir-bench replay --duration 1s --records 200000
 	gzip -dc /usr/share/doc/gdb/check.log.gz | head -n 100000 >$(BIN)/lines.txt

@@ -38,6 +38,8 @@ type Link struct {
 	Blocked atomic.Bool
 	// Bytes counts both directions, with their headers.
 	Bytes atomic.Int64
+	// Datagrams counts both directions.
+	Datagrams atomic.Int64
 	// Sent counts the payload of the clients' datagrams.
 	Sent atomic.Int64
 }
@@ -71,6 +73,7 @@ func delayed(rate int, write func([]byte)) chan<- packet {
 
 func (l *Link) datagram(queue chan<- packet, data []byte, random *rand.Rand) {
 	l.Bytes.Add(int64(len(data) + udpHeaders))
+	l.Datagrams.Add(1)
 	if l.Blocked.Load() || random.Float64() < l.Loss {
 		return
 	}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"text/tabwriter"
 	"time"
@@ -30,7 +28,8 @@ func newBacklog(out io.Writer) *cobra.Command {
 		Use:   "backlog",
 		Short: "Measure a broker's memory and restart time with a backlog on disk",
 		Long: "Measure a broker's memory and restart time with a backlog on disk.\n\nIt fills a queue with default " +
-			"settings to each size in turn, kills the broker, starts it, and consumes some messages.",
+			"settings to each size in turn, kills the broker, starts it, and consumes some messages. Then it " +
+			"measures the disk space of 100 empty queues.",
 	}
 	c.flags(cmd)
 	cmd.Flags().StringVar(&b.weida, "weida", "bin/weida", "binary to benchmark")
@@ -61,7 +60,10 @@ func newBacklog(out io.Writer) *cobra.Command {
 		if b.broker != nil {
 			err = errors.Join(err, b.broker.Stop())
 		}
-		return errors.Join(err, w.Flush())
+		if err := errors.Join(err, w.Flush()); err != nil {
+			return err
+		}
+		return b.measureEmptyQueues(cmd.Context(), out)
 	}
 	return cmd
 }
@@ -138,15 +140,7 @@ func (b *backlogRun) measure(ctx context.Context, w io.Writer, n int64) error {
 		return err
 	}
 	after, err := proc.UsageOf(b.broker.PID())
-	disk := int64(0)
-	_ = fs.WalkDir(os.DirFS(b.dir), ".", func(_ string, d fs.DirEntry, err error) error {
-		if err == nil { // otherwise the log has just removed it
-			if info, err := d.Info(); err == nil {
-				disk += info.Size()
-			}
-		}
-		return nil
-	})
+	disk := diskBytes(b.dir)
 	fmt.Fprintf(w, "%d\t%d MiB\t%d MiB\t%.2f s\t%.2f s\t%d MiB\n", n, disk>>20, filled.PeakRSS>>20, took.Seconds(),
 		started.CPU.Seconds(), after.PeakRSS>>20)
 	return err

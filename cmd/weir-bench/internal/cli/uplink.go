@@ -19,8 +19,11 @@ import (
 
 const (
 	distantRoundTrip = 100 * time.Millisecond
-	// longFactor is how many times --duration the crowd and the idle edge take.
+	// longFactor is how many times --duration the crowds and the idle or waiting edges take.
 	longFactor = 10
+	// busyHubEdges send to a hub that has busyHubCores, unless --edges is lower.
+	busyHubEdges = 300
+	busyHubCores = 0.25
 )
 
 // uplinkCases are the cases of forward that compare the ways from an edge.
@@ -68,7 +71,15 @@ func (u *uplinkCases) all(events int) (cases []benchCase) {
 		cases = append(cases, u.of("in order: requests "+way, inOrder(requests)))
 		cases = append(cases, u.of("in order: Loki lines "+way, inOrder(lines)))
 	}
-	return append(cases, u.of("an idle edge", u.idle), u.of(fmt.Sprintf("a hub with %d edges", u.edges), u.crowd))
+	busy := min(u.edges, busyHubEdges)
+	return append(cases,
+		u.of("an idle edge", u.idle),
+		u.of("an edge that waits for a confirm", u.awaitingConfirm),
+		u.of("an edge at a full hub, records of 1 kB", u.atFullHub(4)),
+		u.of("an edge at a full hub, records of 120 kB", u.atFullHub(500)),
+		u.of(fmt.Sprintf("a hub with %d edges", u.edges), u.crowd(u.edges, 0)),
+		u.of(fmt.Sprintf("a quarter of a core for %d edges", busy), u.crowd(busy, busyHubCores)),
+	)
 }
 
 func inOrder(fleet uplinks.Ordered) uplinkMeasure {
@@ -107,13 +118,30 @@ func (u *uplinkCases) idle(ctx context.Context, rig *uplinks.Rig) (report.Sample
 	return s, fmt.Sprintf("%.1f MB a day", float64(link.Bytes.Load())/period.Hours()*24/1e6), nil
 }
 
-func (u *uplinkCases) crowd(ctx context.Context, rig *uplinks.Rig) (report.Sample, string, error) {
-	s, shares, err := rig.Crowd(ctx, max(1, u.edges), longFactor*u.duration)
-	if err != nil {
-		return s, "", err
+func (u *uplinkCases) awaitingConfirm(ctx context.Context, rig *uplinks.Rig) (report.Sample, string, error) {
+	period := longFactor * u.duration
+	s, datagrams, err := rig.AwaitingConfirm(ctx, period)
+	return s, fmt.Sprintf("%.1f datagrams a second", float64(datagrams)/period.Seconds()), err
+}
+
+func (u *uplinkCases) atFullHub(eventsEach int) uplinkMeasure {
+	return func(ctx context.Context, rig *uplinks.Rig) (report.Sample, string, error) {
+		period := longFactor * u.duration
+		s, traffic, err := rig.AtFullHub(ctx, eventsEach, period)
+		return s, fmt.Sprintf("%.0f MB a day; the backlog is delivered %.1f s after the hub's sink resumes",
+			float64(traffic)/period.Hours()*24/1e6, s.Elapsed.Seconds()), err
 	}
-	return s, fmt.Sprintf("batches confirmed to an edge: at least %d, median %d, at most %d",
-		shares[0], shares[len(shares)/2], shares[len(shares)-1]), nil
+}
+
+func (u *uplinkCases) crowd(edges int, cores float64) uplinkMeasure {
+	return func(ctx context.Context, rig *uplinks.Rig) (report.Sample, string, error) {
+		s, shares, err := rig.Crowd(ctx, max(1, edges), cores, longFactor*u.duration)
+		if err != nil {
+			return s, "", err
+		}
+		return s, fmt.Sprintf("batches confirmed to an edge: at least %d, median %d, at most %d",
+			shares[0], shares[len(shares)/2], shares[len(shares)-1]), nil
+	}
 }
 
 func (u *uplinkCases) printNotes(out io.Writer) {

@@ -63,9 +63,18 @@ level = "error"
 
 // StartDefaultBroker starts a broker with the queue /q and default limits. Its data is in dir/broker.
 func StartDefaultBroker(ctx context.Context, program, dir string) (*Broker, error) {
+	return StartBrokerWithQueues(ctx, program, dir, 1)
+}
+
+// StartBrokerWithQueues is like StartDefaultBroker, with that many queues in all.
+func StartBrokerWithQueues(ctx context.Context, program, dir string, queues int) (*Broker, error) {
 	data := filepath.Join(dir, "broker")
 	config := data + ".toml"
-	if err := os.WriteFile(config, fmt.Appendf(nil, defaultBrokerConfig, data), 0o600); err != nil {
+	text := fmt.Appendf(nil, defaultBrokerConfig, data)
+	for i := 1; i < queues; i++ {
+		text = fmt.Appendf(text, "[[queue]]\npath = '/q%d'\n", i)
+	}
+	if err := os.WriteFile(config, text, 0o600); err != nil {
 		return nil, err
 	}
 	return StartBroker(ctx, BrokerOptions{Program: program, Config: config, DataDir: data, Log: os.Stderr})

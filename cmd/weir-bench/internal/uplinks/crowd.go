@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/test/launch"
@@ -30,8 +31,10 @@ type batch struct {
 
 // Crowd has that many edges send to one hub for a time, each with its own key and socket. It returns the hub's
 // usage, and the batches that each edge got confirmed, in ascending order. The batches are compressed
-// beforehand, so that the hub is the slower side although all share one machine.
-func (r *Rig) Crowd(ctx context.Context, edges int, duration time.Duration) (s report.Sample, shares []int64, err error) {
+// beforehand, so that the hub is the slower side although all share one machine. cores limits the hub, unless it is 0.
+func (r *Rig) Crowd(ctx context.Context, edges int, cores float64, duration time.Duration) (
+	s report.Sample, shares []int64, err error,
+) {
 	hub, err := r.weir("hub", launch.HubSettings("127.0.0.1:0")+discard)
 	if err != nil {
 		return s, nil, err
@@ -62,8 +65,12 @@ func (r *Rig) Crowd(ctx context.Context, edges int, duration time.Duration) (s r
 	shares = make([]int64, edges)
 	began := time.Now()
 	var sending sync.WaitGroup
+	if cores > 0 {
+		sending.Go(func() { err = proc.Throttle(ctx, hub.PID(), cores) })
+	}
 	for i, link := range links {
 		window := new(uplink.Window)
+		window.Resize(uplink.Share(1, false)) // the sink sends one batch at a time until its first confirm
 		for part := range slices.Chunk(backlog, crowdBatches/crowdInFlight) {
 			sending.Go(func() { atomic.AddInt64(&shares[i], send(ctx, link, window, part)) })
 		}
@@ -78,7 +85,7 @@ func (r *Rig) Crowd(ctx context.Context, edges int, duration time.Duration) (s r
 	s.CPU = usage.CPU
 	s.PeakRSS = usage.PeakRSS
 	slices.Sort(shares)
-	return s, shares, nil
+	return s, shares, err
 }
 
 func encodeBacklog() (backlog []batch) {
