@@ -231,14 +231,23 @@ func (p *preparer) awaitSegmentLocked() error {
 	return nil
 }
 
-// roomLocked returns the error that a group of n bytes would get for lack of a segment.
-func (p *preparer) roomLocked(n int64) error {
+// roomLocked returns the error that a group of n bytes would get for lack of a segment. unallocated is what
+// the log's files leave of MaxBytes.
+func (p *preparer) roomLocked(n, unallocated int64) error {
 	for _, f := range []*segmentFile{p.active, p.next} {
 		if f != nil && f.holds(n) {
 			return nil
 		}
 	}
-	return p.err
+	if p.err != nil || p.next == nil {
+		return p.err
+	}
+	// The prepared segment would be replaced by a spare, or by a new file.
+	spareHolds := len(p.spare) > 0 && p.spare[len(p.spare)-1].size >= sizeFor(n)
+	if !spareHolds && unallocated+p.next.size < sizeFor(n) {
+		return ErrFull
+	}
+	return nil
 }
 
 // acceptingLocked reports whether a segment is available for appends, or is being prepared.

@@ -1,9 +1,11 @@
 package wab_test
 
 import (
+	"errors"
 	"path"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -79,4 +81,32 @@ func TestSegmentsGrowWithUse(t *testing.T) {
 		wantPrepared(size)
 		verify(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), l, true, "a power cut")
 	})
+}
+
+func TestCheckRoomPredictsAnAppend(t *testing.T) {
+	for size := 30_000; size < 700_000; size += 41_000 {
+		synctest.Test(t, func(t *testing.T) {
+			log, err := wab.Open("", wab.Options{FS: vfstest.NewDisk(), MaxBytes: 2 << 20})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer log.Close()
+			shard := log.Shards()[0]
+			for refusals := 0; refusals < 3; {
+				time.Sleep(2 * time.Second) // the preparer tries again, with whatever room is left
+				synctest.Wait()
+				predicted := shard.CheckRoom(int64(size))
+				ticket, err := shard.Append(record.Durable, make([]byte, size))
+				if err == nil {
+					err = ticket.Wait()
+				}
+				if !errors.Is(err, predicted) {
+					t.Fatalf("%d bytes: predicted %v, got %v", size, predicted, err)
+				}
+				if err != nil {
+					refusals++
+				}
+			}
+		})
+	}
 }

@@ -81,12 +81,13 @@ func (s *Shard) lockToAppend(bytes int64) {
 // CheckRoom returns the error that appending a payload of that size would get at present, such as ErrFull. It asks
 // Options.Admit as an append does. It reserves nothing, so an append may fail although it has returned nil.
 func (s *Shard) CheckRoom(bytes int64) error {
+	unallocated := s.log.MaxBytes() - s.log.diskBytes()
 	s.lockToAppend(bytes)
 	defer s.mu.Unlock()
 	if err := s.commit.admitLocked(bytes); err != nil {
 		return err
 	}
-	return s.preparer.roomLocked(segment.GroupOverheadBytes + bytes)
+	return s.preparer.roomLocked(segment.GroupOverheadBytes+bytes, unallocated)
 }
 
 // NewReader returns a reader whose first record is the first one at or after from.
