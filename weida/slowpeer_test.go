@@ -148,7 +148,7 @@ func TestFailoverFromAServerThatDiesWithARequest(t *testing.T) {
 		wait, within time.Duration
 	}{
 		"under ordinary traffic": {func(*slowRig) {}, 100 * time.Millisecond, 2500 * time.Millisecond},
-		"during a long wait":     {func(*slowRig) {}, time.Minute, 7 * time.Second},
+		"during a long wait":     {func(*slowRig) {}, time.Minute, 8 * time.Second},
 		"after it has recovered from an overload": {func(r *slowRig) {
 			r.lagFor(3*time.Second, 3*time.Second)
 			time.Sleep(time.Minute)

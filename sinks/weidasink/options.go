@@ -79,7 +79,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Time("timeout", &o.Timeout, 30*time.Second,
 		"Inactivity timeout: a batch fails if no data is sent or confirmed for this long.")
 	s.Time("keep_alive", &o.KeepAlive, 10*time.Second, "Keepalive interval for an idle connection. While a "+
-		"confirmation is pending, weir also pings after 300 ms, and backs off to 4.8 s.").
+		"confirmation is pending, weir also pings after 300 ms, and backs off to 6 s.").
 		Formerly(300 * time.Millisecond)
 	s.Time("silence_timeout", &o.SilenceTimeout, 1250*time.Millisecond, "weir stops sending new records to a broker "+
 		"that has not responded for this long, or for six round trips if that is longer.")

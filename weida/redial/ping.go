@@ -11,7 +11,7 @@ import (
 // The bounds of the interval at which a quiet link is pinged while a reply is due.
 const (
 	minPingInterval = 300 * time.Millisecond
-	maxPingInterval = 16 * minPingInterval
+	maxPingInterval = 20 * minPingInterval
 )
 
 // pingWhileRepliesAreDue lets a link with rare keep-alives notice soon that its peer has died with a request. The
@@ -19,7 +19,7 @@ const (
 //
 //	in a period of minPingInterval    the interval
 //	no reply is due                   returns to its minimum
-//	a ping is answered                doubles
+//	a ping is answered                triples
 //	anything else is received         halves
 //
 // It returns when the link closes.
@@ -46,7 +46,7 @@ func pingWhileRepliesAreDue(ctx context.Context, c *session.Conn, link transport
 			continue
 		default:
 			pingUntilAnswered(ctx, link)
-			interval = min(2*interval, maxPingInterval)
+			interval = min(3*interval, maxPingInterval)
 		}
 		quiet = 0
 	}
