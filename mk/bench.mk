@@ -11,7 +11,7 @@ measure: build sinks-servers $(addprefix $(BIN)/,bolt-bench collector-bench grpc
 	.ci/install peers zeromq
 	$(BIN)/weir-bench agents --part quiet --passes 2 --duration 6s --only weir
 	$(BIN)/weir-bench agents --duration 1s --lines 300000
-	$(BIN)/weir-bench agents --part webhooks --bytes 2048 --duration 1s --passes 9
+	for bytes in 256 2048 16384; do $(BIN)/weir-bench agents --part webhooks --bytes $$bytes --passes 7 || exit; done
 	$(BIN)/weir-bench compare --duration 1s --passes 5 --only '^(1|16|256) producer' --svg docs/img/compare.svg
 	$(BIN)/weir-bench numbered --duration 500ms --passes 7
 	$(BIN)/weir-bench latency --duration 2s --rates 1000,3000,10000,30000,100000,200000 --svg docs/img/latency.svg
