@@ -54,6 +54,9 @@ func (h *heartbeat) queue(c zmtp.Command) {
 }
 
 func (h *heartbeat) chargeReadAhead(frames [][]byte) {
+	if h.readAhead == 0 {
+		return
+	}
 	for _, frame := range frames {
 		h.readAhead = max(0, h.readAhead-len(frame)-frameOverheadBytes)
 	}
