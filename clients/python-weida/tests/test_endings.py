@@ -12,9 +12,10 @@ import re
 import signal
 import subprocess
 import sys
+import urllib.parse
 
 import pytest
-from conftest import PATIENCE, in_background, listen, until
+from conftest import PATIENCE, in_background, listen, program, until
 
 import weida
 from weida import _endpoints, _peers, _wire
@@ -181,3 +182,32 @@ def test_a_whole_message_is_delivered_if_an_earlier_one_never_begins(server):
         pusher.send(b"has a receipt")
     server.close()
     assert puller.recv(PATIENCE).body == b"has a receipt"
+
+
+def test_closing_with_unread_messages_is_logged(listener, caplog):
+    puller = listener.puller("/p")
+    for is_read in (True, False):
+        with weida.Pusher(listener.url("/p")) as pusher:
+            pusher.send(b"x")
+            if is_read:
+                puller.recv(PATIENCE)
+                pusher.linger(PATIENCE)
+        assert ("call linger first" in caplog.text) != is_read
+
+
+def test_linger_waits_for_a_frozen_go_receiver(processes, transport):
+    if transport == "unix":
+        url = f"weida+unix://{urllib.parse.quote(str(processes.directory / 's'), safe='')}/p"
+        peer = processes.start(program("WEIDA_BIN"), "serve", "--sink", url)
+    else:
+        peer, url = processes.serve("--sink")
+    with weida.Pusher(url, connect_timeout=PATIENCE) as pusher:
+        with pusher.open() as writer:
+            peer.send_signal(signal.SIGSTOP)
+            os.waitpid(peer.pid, os.WUNTRACED)
+            writer.write(b"late")
+            with pytest.raises(weida.UnknownOutcomeError, match="has not read"):
+                pusher.linger(BRIEFLY)
+            peer.send_signal(signal.SIGCONT)
+        pusher.linger(PATIENCE)
+    assert peer.stdout.readline() == b"late\n"

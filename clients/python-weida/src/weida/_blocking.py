@@ -189,6 +189,9 @@ class Pusher(_Blocking[AsyncPusher], BlockingSender):
 
     _kind = AsyncPusher
 
+    def linger(self, timeout: float | None = DEFAULT_TIMEOUT) -> None:
+        self._thread.run(self._inner.linger(timeout))
+
     def _sender(self) -> Sender:
         return self._inner
 
@@ -216,6 +219,9 @@ class Pair(_Blocking[AsyncPair], BlockingSender, BlockingReceiver):
                 max_message_bytes=max_message_bytes,
             )
         )
+
+    def linger(self, timeout: float | None = DEFAULT_TIMEOUT) -> None:
+        self._thread.run(self._inner.linger(timeout))
 
     def _sender(self) -> Sender:
         return self._inner

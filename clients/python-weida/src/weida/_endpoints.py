@@ -24,6 +24,7 @@ from ._message import (
 )
 from ._oneway import Receiver, Sender
 from ._peers import Peers
+from ._quic import log
 from ._session import MAX_FILTERS, PeerLeaving, Rejected, Session
 from ._streams import AsyncExchange
 from ._trace import Trace
@@ -131,12 +132,22 @@ class AsyncPusher(_Dialler, Sender):
     def _progress(self) -> Signal:
         return self._peers.changed
 
+    async def linger(self, timeout: float | None = DEFAULT_TIMEOUT) -> None:
+        """Waits while a connected peer has unread messages, or raises UnknownOutcomeError after timeout.
+
+        close waits only a second for that, and a Go peer discards what it has not read by then.
+        """
+        if not await self._peers.changed.within(timeout, lambda: not self._peers.unread()):
+            raise UnknownOutcomeError(f"a peer has not read every message after {timeout} s")
+
     async def close(self) -> None:
         """Flushes, and closes the connections even if that fails."""
         try:
             await self.flush(shorten(DEFAULT_TIMEOUT))
         finally:
-            await super().close()
+            left_unread = await self._peers.close()
+        if left_unread:
+            log.warning("closed before the peer had read every message, which it may discard; call linger first")
         self._raise_failure()  # over a Unix socket, a refusal follows the receipt
 
 

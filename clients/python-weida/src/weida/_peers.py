@@ -116,8 +116,15 @@ class Peers:
         session = sessions[self._rotation % len(sessions)]
         return session, self.paths[session]
 
-    async def close(self) -> None:
-        """Waits briefly for the peers to read what was sent, because closing discards it, and closes."""
+    def unread(self) -> bool:
+        """Reports whether a connected peer has yet to read a one-way stream."""
+        return not all(session.link.all_read() for session in self.paths)
+
+    async def close(self) -> bool:
+        """Waits briefly for the peers to read what was sent, because closing can discard it, and closes.
+
+        It reports whether something was still unread.
+        """
         self._finish(ClosedError("the endpoint is closed"))
         for task in self._tasks:
             task.cancel()
@@ -128,11 +135,13 @@ class Peers:
         try:
             await self.changed.within(shorten(_FLUSH_TIMEOUT), every(lambda session: session.flushed))
             await self.changed.within(shorten(_LINGER), every(lambda session: session.link.all_read()))
+            left_unread = self.unread()
         finally:
             for session in list(self.paths):
                 session.link.drain()
                 session.link.close(self.close_code(session))
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        return left_unread
 
     def _finish(self, error: WeidaError) -> None:
         self._end = error
