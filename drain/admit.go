@@ -1,6 +1,8 @@
 package drain
 
 import (
+	"time"
+
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/window"
@@ -54,7 +56,9 @@ func (w *pending) usage() (u usage) {
 		// While a sender waits for its own answer, later batches may have records of other senders.
 		waitsForOwn := p.lane.Rule().Key == order.Sender && p.lane.InFlight()
 		sendable := p.fresh() && !waitsForOwn
-		if sendable || p.lane.BackingOff() {
+		allWait := p.lane.BackingOff() && !p.lane.SparesOtherKeys()
+		// Later batches may have keys whose turn should come before that of a key with a queue.
+		if sendable && !wasBlocked || allWait {
 			u.spare = true
 		}
 	}
@@ -69,6 +73,8 @@ func (w *pending) canAdmit() bool {
 	switch {
 	case storeLags || u.changes >= maxStreamChanges || w.keys.Full():
 		return false
+	case u.batches > 0 && u.memory-w.keys.Batch().Memory() >= w.memoryLimit(u):
+		return false
 	case u.batches < usual:
 		return true
 	case u.crowded():
@@ -79,6 +85,21 @@ func (w *pending) canAdmit() bool {
 	return !u.spare && u.active < w.router.MostBatches
 }
 
+// keysAreInTheWay reports whether blocked records have used up half of the window's memory or holes.
+func (w *pending) keysAreInTheWay() bool {
+	return w.keys.Batch().Memory() >= window.MaxBytes/2 || w.tracker.Holes() >= window.MaxHoles/2
+}
+
+// memoryLimit returns the size at which the batches of the window get no further one. Only a record that is larger than
+// a batch lets the usual number exceed it.
+func (w *pending) memoryLimit(u usage) int {
+	ofBatch := window.MemoryOfSize(w.router.Batch)
+	if u.spare {
+		return max(window.MaxBytes/4, (w.router.UsualBatches-1)*ofBatch)
+	}
+	return max(window.MaxBytes, w.router.UsualBatches*ofBatch)
+}
+
 // admit adds the next batch of the log.
 func (w *pending) admit(b source.Batch) {
 	before := wab.Range{From: w.tracker.Read(), To: b.End}
@@ -86,14 +107,21 @@ func (w *pending) admit(b source.Batch) {
 		before.To = b.Start()
 	}
 	w.tracker.Skip(before)
-	w.meter.update(func(st *ShardStats) { st.FinishedEarlier += uint64(b.AckedEarlier) })
+	w.meter.update(func(st *ShardStats) {
+		st.FinishedEarlier += uint64(b.AckedEarlier)
+		st.WithoutKey += b.WithoutKey()
+	})
 
 	batch := window.NewBatch(b)
 	ahead := w.admittedAhead(b)
 	for _, part := range b.Parts {
-		records := w.keys.Track(w.tracker.DropAcked(part.List).Without(ahead))
+		records := w.keys.Track(w.tracker.DropAcked(part.List).Without(ahead), time.Now())
 		batch.Charge(window.MemoryOf(records))
-		w.outbox.add(&subBatch{List: records, batch: batch, lane: w.lanes.Of(part.Stream)})
+		l := w.lanes.Of(part.Stream)
+		if records.Keys != nil {
+			records = w.keys.Block(records, w.mustWait(l, records), part.Stream)
+		}
+		w.enqueue(&subBatch{List: records, batch: batch, lane: l})
 	}
 	w.tracker.Push(batch, b.SaveEnd && w.router.KeepsBatchKeys())
 }
@@ -106,7 +134,7 @@ func (w *pending) admitAhead(found source.List) {
 	}
 	batch := new(window.Batch)
 	batch.Charge(found.Size().Bytes)
-	w.outbox.add(&subBatch{List: w.keys.Track(found), batch: batch, lane: l})
+	w.enqueue(&subBatch{List: w.keys.Track(found, time.Now()), batch: batch, lane: l})
 }
 
 // admittedAhead returns the records that admitAhead has added. For those of b, it acknowledges what the batcher has

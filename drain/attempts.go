@@ -22,6 +22,7 @@ type attempts struct {
 // start starts one attempt at p.
 func (a *attempts) start(p *subBatch, permit *pace.Permit, finish func(*subBatch, send.Result) pace.Failure) {
 	batch := p.beginAttempt()
+	p.permit = permit
 	if hasFailed := !p.history.Since.IsZero(); hasFailed {
 		a.meter.update(func(st *ShardStats) { st.Retried += uint64(p.Len()) })
 	}
@@ -34,6 +35,9 @@ func (a *attempts) start(p *subBatch, permit *pace.Permit, finish func(*subBatch
 
 // finish applies the result of a call other than a probe: it replaces p with the work that remains.
 func (a *attempts) finish(p *subBatch, v send.Result) (forPace pace.Failure) {
+	if p.move != nil {
+		return p.move.callEnded(v)
+	}
 	if v.Delivered == 0 && p.overflowed { // its fate was decided before
 		a.writer.returnToOverflow(p, v)
 		return pace.None
@@ -56,7 +60,10 @@ func (a *attempts) finish(p *subBatch, v send.Result) (forPace pace.Failure) {
 		left = append(left, parts...)
 		forPace = max(forPace, kind)
 	}
-	a.pending.outbox.replace(p, left...)
+	a.pending.outbox.replace(p)
+	for _, rest := range left {
+		a.pending.enqueue(rest)
+	}
 	return forPace
 }
 

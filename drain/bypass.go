@@ -28,14 +28,16 @@ const (
 // Only records that a working lane has passed are spilled. An outage of the whole endpoint leaves the backlog in the
 // log.
 type bypass struct {
-	pending   *pending
-	writer    *letterWriter
-	lookahead *lookahead
-	sender    *send.Sender
-	retries   *retry.Queue
+	pending *pending
+	writer  *letterWriter
+	sender  *send.Sender
+	retries *retry.Queue
+
+	noWayPast bool // stalled lanes fill the window, and no other has passed them
 }
 
 func (b *bypass) step(now time.Time) time.Time {
+	b.noWayPast = false
 	if !b.sender.Router.HasStreams() {
 		return time.Time{}
 	}
@@ -52,10 +54,13 @@ func (b *bypass) step(now time.Time) time.Time {
 	case len(passed) > 0:
 		b.spill(passed, spillCrowdedAfter, now)
 	default:
-		b.lookahead.search(now)
+		b.noWayPast = true
 	}
 	return now.Add(bypassInterval)
 }
+
+// needsAnotherStream reports whether only a record from beyond the window could show that the endpoint works.
+func (b *bypass) needsAnotherStream() bool { return b.noWayPast }
 
 // markStalled updates the stall of each lane. It returns how far the other lanes have come, and whether the outbox has
 // stalled records.

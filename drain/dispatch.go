@@ -8,21 +8,21 @@ import (
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/wait"
-	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
 )
 
-// dispatcher chooses the next call of each lane. It has no state of its own.
+// dispatcher chooses the next call of each lane.
 type dispatcher struct {
 	pending     *pending
 	attempts    *attempts
+	keyTurns    *keyTurns
 	loop        *send.Loop
 	plan        *order.Plan
 	retries     *retry.Queue
 	isOnlyShard bool
 }
 
-// step sends the ready sub-batches, oldest first, as far as the pace allows. It returns the time of the next attempt.
+// step sends the ready sub-batches as far as the pace allows. It returns the time of the next attempt.
 func (d *dispatcher) step(now time.Time) (next time.Time) {
 	outbox := d.pending.outbox
 	var waiting []*lane.Lane
@@ -50,10 +50,10 @@ func (d *dispatcher) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 	if oldest.batch.Unsaved() || d.waitsForEarlier(oldest) {
 		return time.Time{}, false
 	}
-	if again, ok := l.Ask(now); !ok {
+	p, again := d.whoseTurn(outbox.all[i:], now)
+	if p == nil {
 		return again, false
 	}
-	p := d.whoseTurn(oldest, outbox.all[i+1:])
 	if d.pending.expire(p, now) {
 		return time.Time{}, true
 	}
@@ -63,11 +63,19 @@ func (d *dispatcher) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 	if d.pending.block(p, n) {
 		return time.Time{}, true
 	}
-	if d.tooFarAhead(p) {
-		return time.Time{}, false
+	if l.Rule().Keyed() {
+		if d.keyTurns.separate(p, n) {
+			return time.Time{}, true
+		}
+		p = d.keyTurns.fill(p, limit, now)
+		if d.pending.expire(p, now) {
+			return time.Time{}, true
+		}
+		n = p.Fitting(limit)
 	}
+	call := p.Slice(0, n)
 	kind, changesAt := l.CallKind(d.isOnlyShard, now)
-	permit, again := d.loop.Permit(l.ID(), kind, p.Slice(0, n).Size(), now)
+	permit, again := d.loop.Permit(l.ID().ForKey(order.Majority(call.Keys)), kind, call.Size(), now)
 	if permit == nil {
 		return wait.Earliest(again, changesAt), false
 	}
@@ -76,6 +84,7 @@ func (d *dispatcher) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 		outbox.replace(p, head, tail)
 		p = head
 	}
+	d.keyTurns.started(p)
 	d.attempts.start(p, permit, d.attempts.finish)
 	return time.Time{}, true
 }
@@ -94,20 +103,23 @@ func (d *dispatcher) waitsForEarlier(p *subBatch) bool {
 	return l.InFlight() && d.plan.ReceiverNeedsOrder()
 }
 
-// whoseTurn returns the sub-batch to send: a lane's oldest ready one, unless it is suspect and has just had a turn.
-func (d *dispatcher) whoseTurn(oldest *subBatch, later []*subBatch) *subBatch {
-	if !oldest.history.Suspect || !oldest.lane.SuspectsYield() {
-		return oldest
+// whoseTurn returns the sub-batch to send, or nil and when to ask again. outbox begins with the oldest ready one of
+// a lane. Without keys, that is the one, unless it is suspect and has just had a turn.
+func (d *dispatcher) whoseTurn(outbox []*subBatch, now time.Time) (*subBatch, time.Time) {
+	next, l := outbox[0], outbox[0].lane
+	if l.Rule().Keyed() {
+		return d.keyTurns.next(outbox, now)
 	}
-	for _, p := range later {
-		if p.lane == oldest.lane && p.fresh() && !p.batch.Unsaved() && !d.tooFarAhead(p) {
-			return p
+	if again, ok := l.Ask(now); !ok {
+		return nil, again
+	}
+	if !next.history.Suspect || !l.SuspectsYield() {
+		return next, time.Time{}
+	}
+	for _, p := range outbox {
+		if p.lane == l && p.fresh() && !p.batch.Unsaved() {
+			return p, time.Time{}
 		}
 	}
-	return oldest
-}
-
-// tooFarAhead reports whether p must wait because of window.MaxHoles.
-func (d *dispatcher) tooFarAhead(p *subBatch) bool {
-	return p.lane.Rule().Keyed() && d.pending.tracker.HolesBefore(p.Start()) >= window.MaxHoles
+	return next, time.Time{}
 }

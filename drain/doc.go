@@ -44,13 +44,15 @@
 //	outbox           has the sub-batches: the parts of batches that are sent in one call
 //	pending          admits batches, blocks and unblocks the records of keys, and acknowledges records
 //	letterWriter     writes to the dead-letter store
-//	lookahead        finds another stream beyond a full window
 //	bypass           spills a stalled lane to the store, once other lanes have passed it
-//	keySpiller       does the same for the blocked records of a stuck key
-//	keyScanner       finds other keys beyond the window
+//	keySpiller       does the same for the blocked records of a key that has letters
+//	scanner          finds other streams and keys beyond the window
 //	attempts         starts a call, and applies its result
+//	callMover        hands a call in flight to the retry queue
+//	busyKeys         spills the first records of a key that is in the way
+//	keyTurns         lets the keys of a lane take turns, and fills their calls
 //	prober           reads and sends the probes for which lanes ask
-//	dispatcher       chooses each lane's next call: its oldest ready sub-batch that order.Rule allows
+//	dispatcher       chooses each lane's next call, as order.Rule allows
 //	statusReporter   publishes the state
 //
 // # The states of a record
@@ -58,13 +60,14 @@
 //	from       to         when
 //	unread     ready      the window admits its batch, or a search finds it ahead
 //	ready      sending    its lane and the pace allow a call
-//	ready      blocked    it would be sent, but its order key waits for an earlier record
+//	ready      blocked    its order key waits for an earlier record
 //	blocked    ready      it has become the first of its key
 //	blocked    storing    its key is stuck, and it is spilled
-//	ready      storing    its lane is stalled and it is spilled, or the operator sets it aside
+//	ready      storing    it is spilled, for a stalled lane or a busy key, or the operator sets it aside
 //	sending    delivered  the sink accepts it
 //	sending    ready      it is retried, its request is bisected, or the sink did not get to it
 //	sending    storing    it is to be parked, or the sink has named it as bad
+//	sending    waiting    its call is slow and in the way, and moves to the retry queue
 //	storing    overflow   the store is full; a spilled record becomes ready instead
 //	overflow   ready      its turn has come to be tried again
 //	sending    overflow   that attempt fails
@@ -73,7 +76,7 @@
 //	waiting    delivered  the retry queue sends it, and the sink accepts it
 //	waiting    final      the sink names it as bad, or it keeps failing while others are accepted
 //	final      waiting    it is requeued
-//	ready      expired    it is older than Options.MaxAge; also from overflow
+//	ready      expired    it is older than Options.MaxAge; also from overflow, and from waiting as backlog
 //
 // A key is stuck while it waits for a letter. A lane is stalled while it backs off, is throttled, or follows spilled
 // records. Their records are spilled only once the endpoint has accepted a later record, so an outage spills none.

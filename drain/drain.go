@@ -62,7 +62,8 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 		flush:       source.NewFlush(),
 		retryWorker: newWorker(requeueWorker, &filled, turns),
 	}
-	d.retries = retry.New(dead, d.sender, d.retryWorker.Worker)
+	expiry := source.Expiry{MaxAge: filled.MaxAge, Started: filled.Started}
+	d.retries = retry.New(dead, d.sender, expiry, d.retryWorker.Worker)
 	reading := source.Config{Router: router, Sources: filled.sources(), Linger: filled.Linger, Flush: d.flush}
 	for _, shard := range shards {
 		start := shard.Stats()
@@ -78,7 +79,8 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 			sender:      d.sender,
 			retries:     d.retries,
 			store:       dead,
-			expiry:      expiry{maxAge: filled.MaxAge, started: filled.Started},
+			expiry:      expiry,
+			busyKeys:    filled.SpillBusyKeys && router.Plan.Keyed(),
 			isOnlyShard: len(shards) == 1,
 		}})
 	}
@@ -159,8 +161,28 @@ func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
 
 // Discard gives up the oldest records of the backlog, until about keepBytes of it are left. It cancels
 // the requests in flight, so some of those records may have arrived. It returns their number, which
-// ShardStats.Discarded also counts. Dead letters stay. It must be called while Run is running.
+// ShardStats.Discarded also counts. Dead letters stay, except for deadletter.Stats.Backlog, which counts
+// as older than the log. It must be called while Run is running.
 func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, err error) {
+	records, err = d.discardInLog(ctx, keepBytes)
+	if err != nil {
+		return records, err
+	}
+	if records > 0 {
+		keepBytes = 0
+	}
+	for _, w := range d.shards {
+		keepBytes -= min(keepBytes, w.config.log.Stats().BacklogBytes)
+	}
+	letters, err := d.retries.Discard(ctx, d.shards, keepBytes)
+	for shard, n := range letters {
+		retryMeter{d.retryWorker.meter, d.shards}.meterOf(shard).update(func(st *ShardStats) { st.Discarded += n })
+		records += n
+	}
+	return records, err
+}
+
+func (d *Drain) discardInLog(ctx context.Context, keepBytes int64) (records uint64, err error) {
 	stats, total := make([]wab.Stats, len(d.shards)), int64(0)
 	for i, w := range d.shards {
 		stats[i] = w.config.log.Stats()

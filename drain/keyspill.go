@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/retry"
@@ -14,86 +15,132 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// keySpiller tends the stuck keys, whose blocked records follow a letter:
+// keySpiller tends the keys whose blocked records follow a letter:
 //
-//	the letter                                       the blocked records are
-//	has been passed by an accepted record            spilled to the store, after that letter
-//	has not, and may have been parked in an outage   left alone, so the backlog stays in the log
-//	no longer blocks its key                         unblocked
+//	the letter                                               the blocked records are
+//	no longer blocks its key                                 unblocked
+//	is not before them, as after a crash                     spilled to the store, since it waits for them
+//	has failed, and an accepted record has passed it         spilled
+//	has not failed, and the endpoint is accepting records    spilled as backlog, with Options.SpillBusyKeys
+//	may be waiting for the end of an outage                  left alone, so the backlog stays in the log
 type keySpiller struct {
-	pending *pending
-	writer  *letterWriter
-	retries *retry.Queue
-	batch   pace.Size
-	turns   turn.Scheduler
+	pending  *pending
+	writer   *letterWriter
+	retries  *retry.Queue
+	turns    turn.Scheduler
+	busyKeys bool // Options.SpillBusyKeys
 
-	spillAt  time.Time  // of the next spill, unless the room is needed
-	noRoom   bool       // the store had no room for the last spill
+	spills   map[spillGroup]spillState
+	noRoom   bool       // the store had no room for the last spill of stuck keys
 	unpassed *lane.Lane // a lane with a stuck key that stays in the log, or nil
 }
 
+// spillGroup is the keys that can share a spill.
+type spillGroup struct {
+	stream  route.Stream
+	backlog bool // nothing has failed
+	awaited bool // their letters wait for these records
+}
+
+// spillState spaces the spills of a group. Each costs two syncs, so a trickle of records is collected for a while.
+type spillState struct {
+	next       time.Time
+	lackedRoom bool // then it waits even if the window needs the room
+}
+
+// A spill has up to this much.
+const (
+	spillRecords = 2000
+	spillBytes   = 4 << 20
+)
+
 func (k *keySpiller) step(now time.Time) time.Time {
-	keys, lanes := k.pending.keys, k.pending.lanes
+	keys := k.pending.keys
 	k.unpassed = nil
 	if keys.StuckKeys() == 0 {
 		k.noRoom = false
 		return time.Time{}
 	}
-	highestAcked := lanes.HighestAcked()
-	// Only delivery makes holes. They count as passing, because highestAcked does not survive a restart.
-	manyHoles := k.pending.tracker.Holes() >= window.MaxHoles/2
-	free, passed := map[route.Stream][]order.ID{}, map[route.Stream][]order.ID{}
-	for key, stream := range keys.Stuck(k.turns) {
-		l := lanes.Of(stream)
-		letter, inStore := k.retries.FirstInStore(l.ID(), key)
-		switch {
-		case !inStore:
-			free[stream] = append(free[stream], key)
-		case letter.Before(highestAcked), manyHoles:
-			passed[stream] = append(passed[stream], key)
-		default:
-			k.unpassed = l
-		}
+	groups, keysOf := k.sortOut(now)
+	if k.pending.outbox.hasStage(storing) {
+		return now.Add(bypassInterval)
 	}
-	for stream, ids := range free {
-		k.pending.unblock(lanes.Of(stream), ids)
-	}
-	// Each spill costs two syncs, so a trickle of records is collected for a while.
-	roomIsNeeded := manyHoles || keys.Blocked() >= k.batch.Records || keys.Full()
-	if roomIsNeeded || !now.Before(k.spillAt) {
-		for stream, ids := range turn.Sorted(k.turns, maps.All(passed), route.Stream.Compare) {
-			k.spill(lanes.Of(stream), ids, now)
+	roomIsNeeded := k.pending.keysAreInTheWay() || keys.Blocked() >= spillRecords
+	for _, group := range groups {
+		if state := k.spills[group]; !state.next.After(now) || roomIsNeeded && !state.lackedRoom {
+			k.spill(group, keysOf[group], now)
 		}
 	}
 	return now.Add(bypassInterval)
 }
 
-// spill moves up to a batch of the blocked records of those keys to the store, unless another write is under way.
-func (k *keySpiller) spill(l *lane.Lane, ids []order.ID, now time.Time) {
-	outbox := k.pending.outbox
-	if outbox.hasStage(storing) {
-		return
-	}
-	roomInStore, roomInBatch := k.writer.roomToSpill(), k.batch.Bytes
-	records := k.pending.keys.Spill(ids, k.batch.Records, func(r *record.Record) bool {
-		roomInStore -= int64(len(r.Payload) + letterOverhead)
-		if roomInStore < 0 || roomInBatch <= 0 {
-			return false
+// sortOut follows the table, and returns the keys to spill.
+func (k *keySpiller) sortOut(now time.Time) (groups []spillGroup, keysOf map[spillGroup][]order.ID) {
+	w := k.pending
+	highestAcked := w.lanes.HighestAcked()
+	// Only delivery makes holes. They count as passing, because highestAcked does not survive a restart.
+	manyHoles := w.tracker.Holes() >= window.MaxHoles/2
+	free, keysOf := map[route.Stream][]order.ID{}, map[spillGroup][]order.ID{}
+	for key, stream := range w.keys.Stuck(k.turns) {
+		l := w.lanes.Of(stream)
+		letter := k.retries.FirstInStore(l.ID(), key)
+		group := spillGroup{
+			stream: stream, backlog: k.busyKeys && letter.State == retry.Moving,
+			awaited: !letter.At.Before(w.keys.First(key)),
 		}
-		roomInBatch -= len(r.Payload)
-		return true
+		passed := letter.At.Before(highestAcked)
+		if group.backlog {
+			passed = now.Sub(k.retries.LastAccepted(l.ID())) < order.Transient
+		}
+		switch {
+		case letter.State == retry.NotInStore:
+			free[stream] = append(free[stream], key)
+		case letter.State == retry.Unsettled:
+		case passed, manyHoles, group.awaited:
+			if keysOf[group] == nil {
+				groups = append(groups, group)
+			}
+			keysOf[group] = append(keysOf[group], key)
+		default:
+			k.unpassed = l
+		}
+	}
+	for stream, ids := range turn.Sorted(k.turns, maps.All(free), route.Stream.Compare) {
+		w.unblock(w.lanes.Of(stream), ids)
+	}
+	return groups, keysOf
+}
+
+// spill moves the oldest blocked records of those keys to the store.
+func (k *keySpiller) spill(group spillGroup, ids []order.ID, now time.Time) {
+	w := k.pending
+	room, reason := k.writer.roomToSpill(), "waits for an earlier record with the same order key"
+	if group.backlog {
+		reason = deadletter.BacklogReason
+	}
+	mayStayInLog := group.backlog && !group.awaited
+	if mayStayInLog {
+		room = k.writer.roomForBacklog()
+	}
+	var state spillState
+	selection := w.keys.Select(ids, w.tracker)
+	selection.Oldest(pace.Size{Records: spillRecords, Bytes: spillBytes}, func(r *record.Record) bool {
+		cost := k.writer.costOf(r)
+		room -= cost
+		state.lackedRoom = cost > 0 && room < 0
+		return !state.lackedRoom
 	})
-	k.noRoom = records.Len() == 0
-	if k.noRoom {
-		return
+	if state.lackedRoom || selection.TookAll() {
+		state.next = now.Add(bypassInterval)
 	}
-	if wasAll := records.Len() < k.batch.Records && roomInBatch > 0; wasAll {
-		k.spillAt = now.Add(bypassInterval)
+	k.spills[group] = state
+	p := &subBatch{List: selection.List(), batch: w.keys.Batch(), lane: w.lanes.Of(group.stream)}
+	if !mayStayInLog {
+		k.noRoom = state.lackedRoom && p.Len() == 0
 	}
-	p := &subBatch{List: records, batch: k.pending.keys.Batch(), lane: l}
-	outbox.add(p)
-	if !k.pending.expire(p, now) {
-		outbox.replace(p, p.toSpill("waits for an earlier record with the same order key", 0, now))
+	w.outbox.add(p)
+	if p.Len() > 0 && !w.expire(p, now) {
+		w.outbox.replace(p, p.toSpill(reason, 0, now))
 	}
 }
 

@@ -3,8 +3,11 @@ package drain
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -20,6 +23,20 @@ type KeyStats struct {
 	Worst []StuckKey
 	// Unmatched names the fields of the key that no record has had, or that records have stopped having.
 	Unmatched []string
+	// Longest lists up to 20 keys whose records wait for each other, first those with the most.
+	Longest []KeyQueue
+	// OldestMoving is when the oldest of the Moving records was appended, or the zero time.
+	OldestMoving time.Time
+}
+
+// KeyQueue is the undelivered records of a key, as far as the drain has read the log. Key can quote a record.
+type KeyQueue struct {
+	Key      string // at most 256 bytes, without control characters
+	Shard    int
+	Records  int
+	First    record.ID // the record for which the others wait
+	Appended time.Time // of that record
+	Stuck    bool      // that record has failed, and is in the dead-letter store
 }
 
 // StuckKey is a key whose later records wait. Key and Reason can quote a record.
@@ -33,13 +50,24 @@ type StuckKey struct {
 	Waiting int  // later records in the store
 }
 
-const mostStuckKeys = 20
+const mostListedKeys = 20
 
 // KeyStats returns a snapshot of the ordering keys. It does no I/O.
 func (d *Drain) KeyStats() (st KeyStats) {
 	st.Unmatched = d.sender.Router.Keys.Unmatched()
+	inLog := map[int]map[order.ID]KeyQueue{}
+	for _, w := range d.shards {
+		inLog[w.meter.shard] = w.meter.keyQueues()
+	}
 	d.retries.VisitKeys(func(k retry.KeyStatus) {
+		later := inLog[k.Shard][k.Hash]
+		delete(inLog[k.Shard], k.Hash)
+		st.noteQueue(KeyQueue{
+			Key: cmp.Or(k.Key, later.Key), Shard: k.Shard, Records: k.Letters + later.Records,
+			First: k.ID, Appended: k.Appended, Stuck: k.Stuck,
+		})
 		if !k.Stuck {
+			st.OldestMoving = wait.Earliest(st.OldestMoving, k.Appended)
 			st.Moving += k.Letters
 			return
 		}
@@ -50,15 +78,33 @@ func (d *Drain) KeyStats() (st KeyStats) {
 			Key: k.Key, Shard: k.Shard, ID: k.ID, Reason: k.Reason, Status: k.Status, Final: k.Final, Waiting: waiting,
 		})
 	})
+	for _, queues := range inLog {
+		for _, queue := range queues {
+			st.noteQueue(queue)
+		}
+	}
 	return st
 }
 
-// note adds a key to st.Worst if it belongs there.
 func (st *KeyStats) note(key StuckKey) {
-	i, _ := slices.BinarySearchFunc(st.Worst, key, func(a, b StuckKey) int {
+	st.Worst = insertIfListed(st.Worst, key, func(a, b StuckKey) int {
 		return cmp.Or(b.Waiting-a.Waiting, cmp.Compare(a.Key, b.Key))
 	})
-	if i < mostStuckKeys {
-		st.Worst = slices.Insert(st.Worst[:min(len(st.Worst), mostStuckKeys-1)], i, key)
+}
+
+func (st *KeyStats) noteQueue(queue KeyQueue) {
+	if queue.Records > 1 {
+		st.Longest = insertIfListed(st.Longest, queue, func(a, b KeyQueue) int {
+			return cmp.Or(b.Records-a.Records, cmp.Compare(a.Key, b.Key))
+		})
 	}
+}
+
+// insertIfListed adds a key to a sorted list if it is among the first mostListedKeys.
+func insertIfListed[K any](list []K, key K, compare func(a, b K) int) []K {
+	if len(list) == mostListedKeys && compare(key, list[len(list)-1]) >= 0 {
+		return list
+	}
+	i, _ := slices.BinarySearchFunc(list, key, compare)
+	return slices.Insert(list[:min(len(list), mostListedKeys-1)], i, key)
 }

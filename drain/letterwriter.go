@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // storeFullRetryDelay is the delay between attempts to add to a full dead-letter store.
@@ -127,7 +128,7 @@ func (w *letterWriter) write(all ...*subBatch) error {
 	}
 	st := w.store.Stats()
 	for i := range letters {
-		st.Bytes += int64(len(letters[i].Payload)) + letterOverhead
+		st.Bytes += w.costOf(&letters[i].Record)
 	}
 	if len(letters) > 1 && st.Bytes > st.MaxBytes { // Add would not say which of them it has stored
 		return fmt.Errorf("%w: the limit is %d bytes: requeue or drop letters, or raise the limit", deadletter.ErrFull,
@@ -140,14 +141,30 @@ func (w *letterWriter) write(all ...*subBatch) error {
 func (w *letterWriter) stored(all []*subBatch, now time.Time) {
 	for _, p := range all {
 		w.retries.Add(p.lane.Stream(), p.letters, p.Keys, now) // first, or ack would unblock their keys
-		if p.spilling() {
-			w.pending.tracker.SaveSoon() // until then, a crash leaves them in both the log and the store
-		}
-		w.pending.ack(tally.Passed, p.lane, p.List)
-		w.meter.countFinal(p.letters...)
-		w.meter.DeadLettered(p.letters)
+		w.ackStored(p)
 		w.pending.outbox.replace(p)
 	}
+}
+
+// ackStored acknowledges and counts the records of p, whose letters the retry queue has.
+func (w *letterWriter) ackStored(p *subBatch) {
+	if p.spilling() {
+		w.pending.tracker.SaveSoon() // until then, a crash leaves them in both the log and the store
+	}
+	w.pending.ack(tally.Passed, p.lane, p.List)
+	if p.letters[0].IsBacklog() { // the retry queue counts what becomes of them
+		return
+	}
+	w.meter.countFinal(p.letters...)
+	w.meter.DeadLettered(p.letters)
+}
+
+// costOf returns at least the room that the letter of a record takes. A crash may have left it in the store already.
+func (w *letterWriter) costOf(r *record.Record) int64 {
+	if w.store.Has(r.ID) {
+		return 0
+	}
+	return int64(len(r.Payload) + letterOverhead)
 }
 
 // isFailing reports whether the last write failed although the store had room.
@@ -157,6 +174,12 @@ func (w *letterWriter) isFailing() bool { return w.failures > 0 }
 func (w *letterWriter) roomToSpill() int64 {
 	st := w.store.Stats()
 	return st.MaxBytes/4*3 - st.Bytes
+}
+
+// roomForBacklog is like roomToSpill for the records of busy keys, which leave room for those of stuck ones.
+func (w *letterWriter) roomForBacklog() int64 {
+	st := w.store.Stats()
+	return st.MaxBytes/2 - st.Bytes
 }
 
 // resendOverflow makes one of the parked records ready that do not fit into the store, in case the endpoint was

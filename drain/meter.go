@@ -3,6 +3,7 @@ package drain
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -29,6 +31,7 @@ type meter struct {
 
 	mu      sync.Mutex
 	stats   ShardStats
+	queues  map[order.ID]KeyQueue // the longest in the window
 	latency *histogram.Histogram
 }
 
@@ -57,6 +60,18 @@ func (m *meter) snapshot() ShardStats {
 	s.Latency = m.latency.Times()
 	s.LatencySum = s.Latency.Sum
 	return s
+}
+
+func (m *meter) setQueues(queues map[order.ID]KeyQueue) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.queues = queues
+}
+
+func (m *meter) keyQueues() map[order.ID]KeyQueue {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.queues)
 }
 
 // Delivered counts records as delivered at now.
@@ -216,6 +231,7 @@ func (m *meter) Stepped(status retry.Status) {
 
 // loopEnded clears the statistics that describe a running loop.
 func (m *meter) loopEnded() {
+	m.setQueues(nil)
 	m.update(func(st *ShardStats) {
 		st.InFlight = 0
 		st.InFlightRecords = 0

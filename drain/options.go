@@ -42,6 +42,10 @@ type Options struct {
 	// must not change the bytes of the payload, and must be safe for concurrent use.
 	OpenRecord func(*record.Record) error
 
+	// SpillBusyKeys lets a long queue of one OrderKey move to the dead-letter store, although none of its records has
+	// failed, so that other keys need not wait. The backlog then includes deadletter.Stats.Backlog.
+	SpillBusyKeys bool
+
 	// Sources selects the sources whose records are delivered; default all. Other records are
 	// skipped.
 	Sources record.Sources

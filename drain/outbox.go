@@ -2,8 +2,12 @@ package drain
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // outbox has the sub-batches of a shard. Only its own methods change the list, and none of its sub-batches is empty.
@@ -22,10 +26,7 @@ func (o *outbox) add(p *subBatch) {
 	if p.Len() == 0 {
 		return
 	}
-	i := len(o.all)
-	for i > 0 && p.Start().Before(o.all[i-1].Start()) {
-		i--
-	}
+	i := sort.Search(len(o.all), func(i int) bool { return p.Start().Before(o.all[i].Start()) })
 	o.all = slices.Insert(o.all, i, p)
 	p.batch.Retain()
 	o.count(p, 1)
@@ -88,4 +89,14 @@ func (o *outbox) records() (n int) {
 		n += p.Len()
 	}
 	return n
+}
+
+// recordAt returns the record at a position, or nil.
+func (o *outbox) recordAt(at wab.Position) *record.Record {
+	for _, p := range o.all {
+		if rest := tally.Ranges(p.Spans).After(at); len(rest) > 0 && rest[0].From == at {
+			return &p.Records[p.Len()-len(rest)]
+		}
+	}
+	return nil
 }

@@ -16,8 +16,8 @@ import (
 // pending is the records of a shard that have been read and are not acknowledged. Each is either in a sub-batch of the
 // outbox, or blocked in keys. Its methods move records between the two, and acknowledge them.
 //
-// Just before a sub-batch is sent, its records that are not the first of their key are blocked. So the other parts
-// treat a lane with keys as unordered: they retry, bisect and park as usual.
+// Records that are not the first of their key are blocked when they are admitted, and again just before they would be
+// sent. So the other parts treat a lane with keys as unordered: they retry, bisect and park as usual.
 type pending struct {
 	tracker *window.Tracker
 	keys    *window.Keys
@@ -27,13 +27,34 @@ type pending struct {
 	router  *route.Router
 	retries *retry.Queue
 	meter   *meter
-	expiry  expiry
+	expiry  source.Expiry
+
+	turns uint64 // the last subBatch.turn
 }
 
 // ack acknowledges records, and unblocks those that have waited for them. The caller replaces their sub-batch.
 func (w *pending) ack(kind tally.Kind, l *lane.Lane, records source.List) {
 	w.tracker.Ack(kind, records)
 	w.unblock(l, w.keys.Ack(records))
+}
+
+// enqueue adds p to the outbox. In a lane with keys, its turn comes after those that are ready now. If it has failed, it
+// no longer takes the place of a batch in the window.
+func (w *pending) enqueue(p *subBatch) {
+	w.turns++
+	p.turn = w.turns
+	if p.stage == ready && p.hasFailed() {
+		w.detach(p)
+	}
+	w.outbox.add(p)
+}
+
+// detach lets go of the batch of p, which is not in the outbox, if all its records have keys.
+func (w *pending) detach(p *subBatch) {
+	if p.Keys != nil && !slices.Contains(p.Keys, 0) {
+		p.List = w.keys.Detach(p.List)
+		p.batch = w.keys.Batch()
+	}
 }
 
 // dropAcked takes records that a probe has delivered out of the ready sub-batches.
@@ -61,19 +82,15 @@ func (w *pending) block(p *subBatch, n int) bool {
 	return true
 }
 
-// unblock takes keys whose first record is blocked. It makes the records of those ready that wait for no letter.
+// unblock takes keys whose first record is blocked. It makes that record ready, unless it waits for a letter.
 func (w *pending) unblock(l *lane.Lane, keys []order.ID) {
 	if len(keys) == 0 {
 		return
 	}
-	each := 1
-	if l.Rule().Call == order.Prefix {
-		each = max(w.router.Batch.Records/len(keys), 1)
-	}
-	records := w.keys.Unblock(keys, each, l.Stream(), w.retries.KeysInStore(l.ID(), keys))
+	records := w.keys.Unblock(keys, l.Stream(), w.retries.KeysInStore(l.ID(), keys))
 	for records.Len() > 0 {
 		n := records.Fitting(w.router.Batch)
-		w.outbox.add(&subBatch{List: records.Slice(0, n), batch: w.keys.Batch(), lane: l})
+		w.enqueue(&subBatch{List: records.Slice(0, n), batch: w.keys.Batch(), lane: l})
 		records = records.Slice(n, records.Len())
 	}
 }
@@ -89,7 +106,7 @@ func (w *pending) followsSpilled(l *lane.Lane) bool {
 // expire acknowledges and counts the records of p that are too old, and reports whether there were any. The others
 // return to the outbox as a ready sub-batch.
 func (w *pending) expire(p *subBatch, now time.Time) bool {
-	kept := w.expiry.keep(p.List, now)
+	kept := w.expiry.Keep(p.List, now)
 	if kept.Len() == p.Len() {
 		return false
 	}
@@ -99,19 +116,4 @@ func (w *pending) expire(p *subBatch, now time.Time) bool {
 	w.meter.update(func(st *ShardStats) { st.Expired += uint64(p.Len() - kept.Len()) })
 	w.outbox.replace(p, p.part(kept))
 	return true
-}
-
-// expiry applies Options.MaxAge.
-type expiry struct {
-	maxAge  time.Duration
-	started time.Time
-}
-
-// keep returns the records that have not expired.
-func (e expiry) keep(records source.List, now time.Time) source.List {
-	limit := now.Add(-e.maxAge)
-	if e.maxAge == 0 || !e.started.Before(limit) {
-		return records
-	}
-	return records.Filter(func(i int) bool { return !records.Records[i].Appended.Before(limit) })
 }

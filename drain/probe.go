@@ -20,7 +20,7 @@ import (
 type prober struct {
 	pending  *pending
 	attempts *attempts
-	scanner  *keyScanner
+	scanner  *scanner
 	loop     *send.Loop
 	log      *source.Log
 	router   *route.Router
@@ -51,7 +51,8 @@ func (r *prober) step(now time.Time) (next time.Time) {
 func (r *prober) candidates(oldest *subBatch, log source.Layout) source.Layout {
 	taken := r.pending.tracker.Acked()
 	for _, p := range r.pending.outbox.all {
-		if p.stage != ready || p.lane != oldest.lane {
+		hasOwnTurns := p.lane.Rule().Keyed() && p.Len() == 1 && p.tries > 0 // as a probe, it could hang
+		if p.stage != ready || p.lane != oldest.lane || hasOwnTurns {
 			taken.Add(p.Spans...)
 		}
 	}
@@ -85,7 +86,7 @@ func (r *prober) load(l *lane.Lane) {
 		found, err = r.read(stream, open, target)
 		return err
 	}, func(error) { // the batcher reports a read error when it gets there
-		l.ProbeRead(r.pending.expiry.keep(found, time.Now()))
+		l.ProbeRead(r.pending.expiry.Keep(found, time.Now()))
 	})
 }
 

@@ -23,7 +23,8 @@ type sessionConfig struct {
 	sender      *send.Sender
 	retries     *retry.Queue
 	store       *deadletter.Store
-	expiry      expiry
+	expiry      source.Expiry
+	busyKeys    bool // they may be spilled
 	isOnlyShard bool
 }
 
@@ -39,7 +40,9 @@ type session struct {
 	writer     *letterWriter
 	bypass     *bypass
 	keySpiller *keySpiller
-	scanner    *keyScanner
+	mover      *callMover
+	busyKeys   *busyKeys
+	scanner    *scanner
 	prober     *prober
 	dispatcher *dispatcher
 	status     *statusReporter
@@ -54,6 +57,7 @@ func runSession(ctx context.Context, c sessionConfig, w send.Worker) error {
 
 	batcher, checkpoint := c.log.Open(c.sender.Turns.Join())
 	s := newSession(c, loop, checkpoint)
+	defer s.mover.close()
 	loop.Go(func() { s.read(readCtx, batcher) })
 	loop.Run(send.Task{Step: s.step})
 	return s.readErr
@@ -80,18 +84,23 @@ func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session
 	s.writer = &letterWriter{
 		pending: s.pending, loop: loop, store: c.store, retries: c.retries, meter: c.meter, waits: c.sender.Waits,
 	}
-	ahead := &lookahead{pending: s.pending, loop: loop, log: c.log, router: router}
-	s.bypass = &bypass{pending: s.pending, writer: s.writer, lookahead: ahead, sender: c.sender, retries: c.retries}
+	s.bypass = &bypass{pending: s.pending, writer: s.writer, sender: c.sender, retries: c.retries}
 	s.keySpiller = &keySpiller{
-		pending: s.pending, writer: s.writer, retries: c.retries, batch: router.Batch, turns: c.sender.Turns,
+		pending: s.pending, writer: s.writer, retries: c.retries, turns: c.sender.Turns, busyKeys: c.busyKeys,
+		spills: map[spillGroup]spillState{},
 	}
-	s.scanner = &keyScanner{pending: s.pending, loop: loop, log: c.log, router: router, retries: c.retries}
+	s.scanner = &scanner{pending: s.pending, bypass: s.bypass, loop: loop, log: c.log, router: router, retries: c.retries}
 	calls := &attempts{
 		pending: s.pending, writer: s.writer, loop: loop, pacer: pacer, retries: c.retries, meter: c.meter,
 	}
+	s.mover = &callMover{
+		pending: s.pending, writer: s.writer, attempts: calls, loop: loop, adopted: map[*retry.Adopted]bool{},
+	}
+	s.busyKeys = &busyKeys{pending: s.pending, writer: s.writer, mover: s.mover, pacer: pacer, enabled: c.busyKeys}
 	s.prober = &prober{pending: s.pending, attempts: calls, scanner: s.scanner, loop: loop, log: c.log, router: router}
 	s.dispatcher = &dispatcher{
 		pending: s.pending, attempts: calls, loop: loop, plan: router.Plan, retries: c.retries,
+		keyTurns:    &keyTurns{pending: s.pending, pacer: pacer, retriedLast: map[*lane.Lane]bool{}},
 		isOnlyShard: c.isOnlyShard,
 	}
 	s.status = &statusReporter{
@@ -103,11 +112,18 @@ func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session
 
 // read passes batches to the loop. It runs on its own goroutine.
 func (s *session) read(ctx context.Context, batcher *source.Batcher) {
+	whenThereIsRoom := func(event func()) {
+		select {
+		case s.batches <- event:
+		case <-ctx.Done():
+		}
+	}
 	err := batcher.Run(ctx, source.Consumer{
 		Batch: func(b source.Batch) {
-			select {
-			case s.batches <- func() { s.pending.admit(b) }:
-			case <-ctx.Done():
+			isOversized := b.Len() == 1 && b.Size().Bytes > s.config.sender.Router.Batch.Bytes
+			whenThereIsRoom(func() { s.pending.admit(b) })
+			if isOversized { // the next may be too, so it waits in the log instead of in memory
+				whenThereIsRoom(func() {})
 			}
 		},
 		Failed:   s.config.meter.Failed,
@@ -131,9 +147,10 @@ func (s *session) step(now time.Time) send.Next {
 	nextWrite := s.writer.step(now)
 	s.confirm() // records may have expired
 	s.status.publish(nextAttempt, s.readErr, now)
+	nextStatus := s.status.publishQueues(now)
 
 	next := send.Next{
-		At:         wait.Earliest(nextStep, nextAttempt, nextWrite),
+		At:         wait.Earliest(nextStep, nextAttempt, nextWrite, nextStatus),
 		Commands:   commands.requests,
 		Interrupts: commands.interrupts,
 		Done:       s.readingHasEnded(),
@@ -150,6 +167,7 @@ func (s *session) deliver(now time.Time) (nextStep, nextAttempt time.Time) {
 		s.writer.resendOverflow(now),
 		s.bypass.step(now),
 		s.keySpiller.step(now),
+		s.busyKeys.step(now),
 		s.scanner.step(now),
 		s.prober.step(now),
 	)

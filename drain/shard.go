@@ -3,8 +3,10 @@ package drain
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -62,7 +64,14 @@ func (all shardWorkers) Redelivered(letters []record.Record, remove func() error
 	return all[0].config.log.Redelivered(letters, remove)
 }
 
-// retryMeter is the meter of the retry queue. It also counts each final letter for its shard.
+func (all shardWorkers) GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error {
+	if len(letters) == 0 || len(all) == 0 {
+		return remove()
+	}
+	return all[0].config.log.GivenUp(kind, letters, remove)
+}
+
+// retryMeter is the meter of the retry queue. It counts final letters, and those that are backlog, for their shard.
 type retryMeter struct {
 	*meter
 	shards shardWorkers
@@ -73,6 +82,31 @@ func (m retryMeter) DeadLettered(final []deadletter.Letter) {
 		m.meterOf(letter.Shard).countFinal(letter)
 	}
 	m.meter.DeadLettered(final)
+}
+
+func (m retryMeter) Delivered(letters []deadletter.Letter, now time.Time) {
+	for i := range letters {
+		counter := m.meter
+		if retry.IsBacklog(&letters[i]) {
+			counter = m.meterOf(letters[i].Shard)
+		}
+		counter.Delivered([]record.Record{letters[i].Record}, now)
+	}
+}
+
+func (m retryMeter) Expired(letters []deadletter.Letter) {
+	for i := range letters {
+		m.meterOf(letters[i].Shard).update(func(st *ShardStats) { st.Expired++ })
+	}
+}
+
+func (m retryMeter) LeftBacklog(failed deadletter.Letter) {
+	counter := m.meterOf(failed.Shard)
+	if failed.Parked {
+		counter.DeadLettered([]deadletter.Letter{failed})
+		return
+	}
+	counter.update(func(st *ShardStats) { st.DeadLettered++ }) // DeadLettered tells the observer
 }
 
 // meterOf returns the meter of a shard, or the first one if the log has no such shard.

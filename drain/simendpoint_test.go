@@ -82,8 +82,9 @@ type simEndpoint struct {
 	refusal   *simAnswer // what tenant 0 gets
 	server    *simServer
 	limiter   *simLimiter // unlike that of a server, it also counts the requests for bad records
-	flaky     float64     // chance of a failure
-	flake     *simAnswer  // that failure; nil is a 500
+	keyQuota  *simKeyQuota
+	flaky     float64    // chance of a failure
+	flake     *simAnswer // that failure; nil is a 500
 	tokens    float64
 	filled    time.Time
 	stopping  bool // weir is stopping, so it may cancel requests
@@ -259,6 +260,9 @@ func (e *simEndpoint) answerLocked(numbers []int) (out []sinks.Outcome, took tim
 	failure := e.outage
 	if failure == nil && e.limiter != nil {
 		failure = e.limiter.answer(now)
+	}
+	if failure == nil && e.keyQuota != nil {
+		failure = e.keyQuota.answer(numbers, e.keyOf, now)
 	}
 	switch {
 	case failure != nil:

@@ -40,6 +40,7 @@ func TestSimulationWithKeys(t *testing.T) {
 func withKeys(c *simConfig, e *simEndpoint, keyOf func(n int) int) {
 	e.keyOf = keyOf
 	c.opts.OrderKey = "{.order}"
+	c.opts.SpillBusyKeys = true // as in the daemon
 	c.opts.OpenRecord = func(r *record.Record) error {
 		key := keyOf(numberOf(r))
 		r.Payload = fmt.Appendf(nil, `{"order": %d}`, key)
@@ -98,7 +99,8 @@ func (s *sim) checkKeyOrder(mayResendBad bool) {
 				if !ok {
 					continue
 				}
-				r, at := s.e.records[n], slices.Index(byKey[key], n)
+				r := s.e.records[n]
+				at, _ := slices.BinarySearch(byKey[key], n)
 				if r.bad != nil && at < next[key] && !mayResendBad {
 					s.fail("key order", "bad record %d was sent after a later record of its key had arrived", n)
 				}
@@ -339,6 +341,9 @@ func TestAKeyFieldThatNoRecordHasIsReported(t *testing.T) {
 		s.wantAllWithin(time.Second)
 		if got := s.drain.KeyStats().Unmatched; !slices.Equal(got, []string{"{.order}"}) {
 			t.Errorf("unmatched: %q", got)
+		}
+		if n := s.drain.Stats().Shards[0].WithoutKey; n != 10 {
+			t.Errorf("%d records count as having no key, want 10", n)
 		}
 		s.push(0, "small", nil)
 		if s.wait(time.Second); len(s.drain.KeyStats().Unmatched) > 0 {

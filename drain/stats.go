@@ -21,7 +21,8 @@ type Stats struct {
 
 // ShardStats is a snapshot of one shard. The number of records read since the start equals
 // Delivered + DeadLettered + Expired + InFlightRecords, plus the records filtered out by
-// Options.Sources. Skipped counts the latter up to Confirmed.
+// Options.Sources. Skipped counts the latter up to Confirmed. Records in deadletter.Stats.Backlog are
+// counted once they leave it.
 type ShardStats struct {
 	Shard int
 	State State
@@ -29,6 +30,8 @@ type ShardStats struct {
 	Trouble Trouble
 	// OtherStreamsWork is set if State and Trouble are those of one sinks.Stream, while others are delivered.
 	OtherStreamsWork bool
+	// WaitsForLetters is set if all records that have been read wait for a letter with their order key.
+	WaitsForLetters bool
 	// Deferred is, in Stats.Requeued, how many records are parked only so that other streams could pass them.
 	Deferred int
 	// Blocking is the record that fails while later ones wait for it, under Options.NeverOvertake or Options.OrderKey.
@@ -64,6 +67,7 @@ type ShardStats struct {
 	DeadLettered uint64 // records
 	Parked       uint64 // those of them that were parked
 	Final        uint64 // records of this shard that became final dead letters, at once or after they were parked
+	WithoutKey   uint64 // records that were read, and whose Options.OrderKey is missing or unreadable
 	Expired      uint64 // records
 	Discarded    uint64 // records given up by Drain.Discard, read or not
 	Skipped      uint64 // records filtered out by Options.Sources, or received before the sources changed

@@ -1,11 +1,13 @@
 package drain
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -18,6 +20,8 @@ type statusReporter struct {
 	pacer      *send.Pacer
 	retries    *retry.Queue
 	meter      *meter
+
+	queuesAt time.Time // when to publish the queues of keys next; zero if there are none
 }
 
 // publish takes the time of the next attempt, and the error that has stopped the batcher.
@@ -31,6 +35,7 @@ func (r *statusReporter) publish(nextAttempt time.Time, readErr error, now time.
 		st.Oldest = r.pending.tracker.Oldest()
 		st.Trouble = trouble
 		st.OtherStreamsWork = r.pending.lanes.Bypassing()
+		st.WaitsForLetters = r.keySpiller.waitingLane() != nil && r.pending.outbox.empty()
 		st.Blocking = r.blocking()
 		st.RequestRecords = proven.Records
 	})
@@ -39,6 +44,31 @@ func (r *statusReporter) publish(nextAttempt time.Time, readErr error, now time.
 		return
 	}
 	r.meter.publishState(state, r.loop.Status())
+}
+
+// publishQueues publishes the longest queues of keys, once a second. It returns when to call it again.
+func (r *statusReporter) publishQueues(now time.Time) time.Time {
+	w := r.pending
+	switch {
+	case w.keys.Blocked() == 0 && !r.queuesAt.IsZero():
+		r.queuesAt = time.Time{}
+		r.meter.setQueues(nil)
+	case w.keys.Blocked() == 0, r.queuesAt.After(now):
+	case r.queuesAt.IsZero(): // most queues are gone by then
+		r.queuesAt = now.Add(time.Second)
+	default:
+		r.queuesAt = now.Add(time.Second)
+		queues := map[order.ID]KeyQueue{}
+		for _, q := range w.keys.Longest(mostListedKeys) {
+			first := cmp.Or(w.outbox.recordAt(q.First), q.Blocked)
+			queues[q.Key] = KeyQueue{
+				Key: w.router.Keys.Name(first, r.meter.shard), Shard: r.meter.shard, Records: q.Records,
+				First: first.ID, Appended: first.Appended,
+			}
+		}
+		r.meter.setQueues(queues)
+	}
+	return r.queuesAt
 }
 
 // state returns the worst state of any pending record, and the trouble behind it.

@@ -45,7 +45,11 @@ type subBatch struct {
 	source.List
 	batch *window.Batch // nil for a probe
 	lane  *lane.Lane
-	stage stage // only moveTo changes it
+	stage stage  // only moveTo changes it
+	turn  uint64 // in a lane with keys, a lower one has been ready for longer
+
+	permit *pace.Permit // of its last attempt
+	move   *callMove    // set while it is sending, and its records move to the store
 
 	key          record.ID // batch key of the records; set by the first attempt
 	tries        int       // attempts at exactly these records
@@ -79,6 +83,9 @@ func (p *subBatch) unanswered() bool { return p.stage == ready || p.stage == sen
 // fresh reports whether p waits to be sent, and nothing points at its records.
 func (p *subBatch) fresh() bool { return p.stage == ready && !p.history.Suspect }
 
+// hasFailed reports whether an attempt at its records has.
+func (p *subBatch) hasFailed() bool { return !p.failedAt.IsZero() }
+
 // spilling reports whether p is on its way to the store only to make way for other records.
 func (p *subBatch) spilling() bool { return p.stage == storing && retry.IsSpilled(&p.letters[0]) }
 
@@ -87,6 +94,7 @@ func (p *subBatch) cut(records source.List, to stage, letters []deadletter.Lette
 	q := *p
 	q.List = records
 	q.letters = letters
+	q.move = nil
 	q.moveTo(to)
 	if records.Len() != p.Len() {
 		q.key = record.ID{}

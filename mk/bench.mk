@@ -17,7 +17,7 @@ measure: build sinks-servers $(addprefix $(BIN)/,bolt-bench collector-bench grpc
 	$(BIN)/weir-bench latency --duration 2s --rates 1000,3000,10000,30000,100000,200000 --svg docs/img/latency.svg
 	$(BIN)/weir-bench drain --records 200000
 	$(GO) test -vet=off -p 1 -run '^$$' -bench 'Deliver$$' -benchtime 1s -count 3 $(SERVER_SINKS)
-	$(BIN)/weir-bench order --records 30000 --unique-keys 100000 --duration 5s
+	$(BIN)/weir-bench order --records 30000 --unique-keys 100000 --duration 5s --zipf-duration 1m
 	$(BIN)/weir-bench forward --records 100000 --duration 1s --only 'nearby|100 ms|in order|idle'
 	$(BIN)/weir-bench forward --passes 1 --only 'edges|an edge'
 	$(BIN)/weir-bench trouble --outage 20s --bytes 200000
@@ -60,7 +60,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench trouble --only '^2 bad|kB/s' --bytes 10000
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
-	$(BIN)/weir-bench order --records 2000 --waiting 2000 --unique-keys 2000 --duration 1s
+	$(BIN)/weir-bench order --records 2000 --waiting 2000 --unique-keys 2000 --duration 1s --zipf-duration 1s
 	$(BIN)/weir-bench upgrade $(BIN)/weir --records 10000
 	$(BIN)/weir-bench replay --duration 100ms --passes 1 --records 10000
 	$(BIN)/weir-bench wear --duration 2s

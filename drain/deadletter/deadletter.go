@@ -125,13 +125,14 @@ type Store struct {
 	mu         sync.Mutex // never held during I/O
 	closed     bool
 	index      map[key]entry
-	files      []*file     // sorted by number; excludes *.damaged files
-	used       int64       // bytes that count against MaxBytes
-	maxBytes   int64       // Options.MaxBytes, until SetMaxBytes is called
-	requeued   int         // number of requeued letters
-	parked     int         // number of parked letters
-	version    uint64      // incremented by each requeue
-	changed    event.Event // fires on requeue and on Close
+	files      []*file           // sorted by number; excludes *.damaged files
+	used       int64             // bytes that count against MaxBytes
+	maxBytes   int64             // Options.MaxBytes, until SetMaxBytes is called
+	requeued   int               // number of requeued letters
+	parked     int               // number of parked letters
+	backlogs   map[int32]Backlog // by shard
+	version    uint64            // incremented by each requeue
+	changed    event.Event       // fires on requeue and on Close
 	damages    int
 	iterators  int    // iterations in progress
 	rewriteTo  uint64 // files up to this number are compacted whatever their garbage
@@ -145,12 +146,13 @@ func keyOf(id record.ID) key { return key(id[:16]) }
 
 // entry locates the live letter for an id.
 type entry struct {
-	file  uint64 // file number
-	died  int64  // Unix nanoseconds
-	at    uint32 // index of its first record in the file
-	bytes uint32 // size in the file
-	shard int32
-	wait  wait
+	file    uint64 // file number
+	died    int64  // Unix nanoseconds
+	at      uint32 // index of its first record in the file
+	bytes   uint32 // size in the file
+	shard   int32
+	wait    wait
+	backlog bool // see Letter.IsBacklog
 }
 
 // charge returns how many bytes the letter counts against MaxBytes.
@@ -254,6 +256,7 @@ type Stats struct {
 	Damages   int // regions that fail verification
 	// CleanError is the error that disabled compaction for this run, or nil.
 	CleanError error
+	Backlog    Backlog
 }
 
 // Stats returns a snapshot of the store's state. It does no I/O.
@@ -264,6 +267,11 @@ func (s *Store) Stats() Stats {
 		Letters: int64(len(s.index)), Requeued: int64(s.requeued), Bytes: s.used, MaxBytes: s.maxBytes,
 		Parked: int64(s.parked), Files: len(s.files), Damages: s.damages,
 		CleanError: s.compactErr,
+	}
+	for _, b := range s.backlogs {
+		st.Backlog.Letters += b.Letters
+		st.Backlog.Bytes += b.Bytes
+		st.Backlog.Charged += b.Charged
 	}
 	for _, f := range s.files {
 		st.FileBytes += f.size

@@ -29,6 +29,7 @@ func (s *Store) load() error {
 
 func (s *Store) loadOnce() error {
 	s.index, s.files, s.used, s.requeued, s.parked, s.damages = map[key]entry{}, nil, 0, 0, 0, 0
+	s.backlogs = map[int32]Backlog{}
 	entries, err := s.fs.ReadDir(".")
 	if err != nil {
 		return fmt.Errorf("deadletter: list the store: %w", err)
@@ -147,12 +148,13 @@ func (s *Store) putLocked(f *file, at uint32, l *Letter) {
 	s.dropLocked(l.ID)
 	e := entry{
 		file: f.number, at: at, bytes: uint32(letterBytes(l)),
-		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l),
+		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l), backlog: l.IsBacklog(),
 	}
 	s.index[keyOf(l.ID)] = e
 	f.live++
 	f.bytes += int64(e.bytes)
 	s.used += e.charge()
+	s.countBacklogLocked(e, 1)
 	s.countLocked(e.wait, 1)
 }
 
@@ -164,6 +166,7 @@ func (s *Store) dropLocked(id [32]byte) {
 	}
 	delete(s.index, keyOf(id))
 	s.used -= e.charge()
+	s.countBacklogLocked(e, -1)
 	f := s.fileLocked(e.file)
 	f.live--
 	f.bytes -= int64(e.bytes)
@@ -177,6 +180,8 @@ func (s *Store) requeueLocked(id [32]byte) {
 		return
 	}
 	s.countLocked(e.wait, -1)
+	s.countBacklogLocked(e, -1)
+	e.backlog = false
 	e.wait = requeued
 	s.index[keyOf(id)] = e
 	s.countLocked(e.wait, 1)

@@ -50,6 +50,12 @@ func (q *Queues[V]) Find(key ID, at Position) *V {
 	return nil
 }
 
+// CountBefore returns how many records of a key are before a position.
+func (q *Queues[V]) CountBefore(key ID, at Position) int {
+	n, _ := search(q.byKey[key], at)
+	return n
+}
+
 // Add puts a record in its place. If it is there already, Add changes nothing and returns false.
 func (q *Queues[V]) Add(key ID, at Position, value V) (added bool) {
 	queue := q.byKey[key]
@@ -86,4 +92,21 @@ func (q *Queues[V]) Remove(key ID, at Position) (value V) {
 
 func search[V any](queue []Entry[V], at Position) (index int, found bool) {
 	return slices.BinarySearchFunc(queue, at, func(e Entry[V], at Position) int { return e.At.Compare(at) })
+}
+
+// Majority returns the key that more than half of the records have. If there is none, it returns one of the others,
+// or 0 for no records.
+func Majority(keys []ID) (key ID) {
+	lead := 0
+	for _, k := range keys {
+		if lead == 0 {
+			key = k
+		}
+		if k == key {
+			lead++
+		} else {
+			lead--
+		}
+	}
+	return key
 }

@@ -24,7 +24,7 @@
 //	ordering key            the next request
 //	None                    its oldest record that is not in flight
 //	Stream, Sender, Shard   its oldest record, once no other is in flight
-//	Field                   its oldest record that is not in flight, and is the first unfinished record of its key
+//	Field                   the first unfinished record of the key whose turn it is
 //
 // There are two exceptions, and both concern records that have failed. With None and Field, such records take turns
 // with new ones. And once the first record has used up its patience, a later record is sent as a probe. If the

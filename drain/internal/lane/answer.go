@@ -24,6 +24,7 @@ func (l *Lane) Accepted(v send.Result, h blame.History, end wab.Position, passin
 	l.probe.reset()
 	l.watch = watch{}
 	l.highestAcked = source.Later(l.highestAcked, end)
+	l.lastAccepted = v.Ended
 	l.trouble = send.NoTrouble
 	if l.classifier.FailedAtRandom(h) {
 		l.sender.Pacer.DoubtSize()
@@ -60,6 +61,9 @@ func (l *Lane) Failed(r Request, f send.Failure, v send.Result) (blame.Verdict, 
 	l.lastFailure = v.Outcomes[f.Records[0]]
 	l.trouble = send.TroubleOf(f, verdict.Cause)
 	forPace := l.backOff(f, v, verdict, paid)
+	if isFirstFailure := r.History.Since.IsZero(); isFirstFailure {
+		l.backoff.KeyFailed(f.Unsent)
+	}
 	l.watchForNew(facts)
 	return verdict, forPace
 }

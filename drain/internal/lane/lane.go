@@ -27,6 +27,7 @@ type Lane struct {
 	calls        int       // in flight
 	lastCall     time.Time // when the last one started
 	suspectLast  bool      // the last one other than a probe was for suspects
+	lastAccepted time.Time
 	highestAcked wab.Position
 
 	probe probe
@@ -74,6 +75,14 @@ func (l *Lane) Ask(now time.Time) (again time.Time, ok bool) {
 	}
 	return l.backoff.Ask(now)
 }
+
+// SparesOtherKeys reports whether the first attempt at a record may skip the pause of Ask.
+func (l *Lane) SparesOtherKeys() bool {
+	return l.Rule().Keyed() && l.probe.phase() == NoProbe && l.backoff.SparesOtherKeys()
+}
+
+// LastAccepted returns when the endpoint last accepted a call, or the zero time.
+func (l *Lane) LastAccepted() time.Time { return l.lastAccepted }
 
 func (l *Lane) hurry(now time.Time) { l.backoff.Hurry(now) }
 

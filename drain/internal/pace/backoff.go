@@ -33,6 +33,7 @@ type Backoff struct {
 	trial    uint64 // the call in flight that started after it, or 0
 	until    time.Time
 	held     bool
+	keys     int // order keys whose first attempt has failed
 }
 
 // Active reports whether the lane is backing off.
@@ -51,6 +52,21 @@ func (b *Backoff) Ask(now time.Time) (again time.Time, ok bool) {
 	}
 	return time.Time{}, b.trial == 0
 }
+
+// failingKeys is how many order keys may fail for reasons of their own, with no success between them.
+const failingKeys = 12
+
+// KeyFailed notes that the first attempt at a record with an order key has failed. unsent says that it did not reach
+// the endpoint, so the key is not the cause.
+func (b *Backoff) KeyFailed(unsent bool) {
+	b.keys++
+	if unsent {
+		b.keys = failingKeys
+	}
+}
+
+// SparesOtherKeys reports whether so few keys have failed that the first attempt at another need not wait.
+func (b *Backoff) SparesOtherKeys() bool { return b.keys < failingKeys }
 
 // Start notes a call of the lane.
 func (b *Backoff) Start(t *Permit) {

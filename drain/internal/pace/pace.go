@@ -7,6 +7,7 @@
 //	works on only so many at once        slower answers, errors, timeouts   concurrency.go
 //	takes only so many in a second       throttling                         quota.go
 //	takes only so many in a minute       throttling for seconds at a time   throttle.go
+//	takes only so many of one tenant     throttling the same order key      keys.go
 //	takes requests only up to a size     timeouts, or accepting the halves  size.go
 //	takes nothing at present             failure after failure              backoff.go
 //
@@ -35,6 +36,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/weir-agent/weir/internal/order"
 )
 
 // Limits are what the operator allows.
@@ -44,6 +47,8 @@ type Limits struct {
 	Waits            Waits
 	Rates            Rates
 	Timeout          time.Duration // how long an answer may take, until the endpoint shows otherwise
+	// Overdue is how many calls may take far longer than usual before they hold back the next ones.
+	Overdue int
 }
 
 // Lane is the records of one stream in one shard.
@@ -51,6 +56,14 @@ type Lane struct {
 	Shard  int
 	Stream int
 	Group  int // of senders; the groups of a stream share its quota
+	// Key is the order key that a call is mostly for. It is 0 except in a request for a permit.
+	Key order.ID
+}
+
+// ForKey returns l with another Key.
+func (l Lane) ForKey(key order.ID) Lane {
+	l.Key = key
+	return l
 }
 
 // Compare gives lanes a fixed order.
@@ -106,6 +119,7 @@ type Permit struct {
 	Started time.Time
 
 	lane     Lane
+	limiter  *limiter
 	kind     Kind
 	size     Size
 	requests int
@@ -156,6 +170,9 @@ func New(limits Limits) *Pace {
 // if only the end of another call can help. The pace rises only while somebody asks in vain.
 func (p *Pace) Ask(lane Lane, kind Kind, now time.Time) (again time.Time, ok bool) {
 	s := p.stream(lane.Stream)
+	if at := p.KeyOpensAt(lane); at.After(now) {
+		return at, false
+	}
 	if at := s.opensAt(kind); at.After(now) {
 		s.waitedTill = at
 		return at, false
@@ -169,9 +186,10 @@ func (p *Pace) Ask(lane Lane, kind Kind, now time.Time) (again time.Time, ok boo
 	if sinkIsFull || shardIsFull {
 		return again, false
 	}
-	if p.counted >= p.concurrency.limit() {
+	overdue, nextOverdue := p.overdue(now)
+	if p.counted-overdue >= p.concurrency.limit() {
 		p.concurrency.round.wanted = true
-		return again, false
+		return earliest(again, nextOverdue), false
 	}
 	return time.Time{}, true
 }
@@ -184,10 +202,10 @@ func (p *Pace) Start(lane Lane, kind Kind, size Size, requests int, now time.Tim
 	p.perShard[lane.Shard]++
 	p.counted++
 	p.byAge = append(p.byAge, t)
-	s := p.stream(lane.Stream)
-	s.throttle.start(now)
-	if s.quota != nil {
-		s.quota.start(t.Number, p.usual, now)
+	t.limiter = p.stream(lane.Stream).limiterOf(lane.Key)
+	t.limiter.throttle.start(now)
+	if q := t.limiter.quota; q != nil {
+		q.start(t.Number, p.usual, now)
 	}
 	if p.limits.Rates != (Rates{}) {
 		p.rateOpensAt = nextStart(p.rateOpensAt, p.limits.Rates.cost(size), now)
@@ -298,7 +316,7 @@ func (p *Pace) discountStragglers(now time.Time) time.Time {
 		if t.counted && t.Number >= p.accepted {
 			break
 		}
-		stragglerAt := t.Started.Add(max(stragglerFactor*p.usual*time.Duration(t.requests), stragglerAge))
+		stragglerAt := p.overdueAt(t)
 		if t.counted && stragglerAt.After(now) {
 			return stragglerAt
 		}
@@ -306,6 +324,40 @@ func (p *Pace) discountStragglers(now time.Time) time.Time {
 		p.byAge = p.byAge[1:]
 	}
 	return time.Time{}
+}
+
+func (p *Pace) overdueAt(t *Permit) time.Time {
+	if p.usual == 0 {
+		return t.Started.Add(2 * stragglerAge)
+	}
+	return t.Started.Add(max(stragglerFactor*p.usual*time.Duration(t.requests), stragglerAge))
+}
+
+// overdue counts the calls that would be stragglers if a later one were accepted, up to Limits.Overdue. None can be
+// accepted while such calls hold the whole concurrency. next is when the count rises.
+func (p *Pace) overdue(now time.Time) (calls int, next time.Time) {
+	for _, t := range p.byAge {
+		switch {
+		case calls == p.limits.Overdue:
+			return calls, time.Time{}
+		case !t.counted:
+		case p.overdueAt(t).After(now):
+			return calls, p.overdueAt(t)
+		default:
+			calls++
+		}
+	}
+	return calls, time.Time{}
+}
+
+// IsStraggler reports whether a call in flight hangs while later ones are accepted.
+func (p *Pace) IsStraggler(t *Permit, now time.Time) bool {
+	return t.Number < p.accepted && !p.overdueAt(t).After(now)
+}
+
+// MostCalls returns how many calls of a shard the operator allows at once.
+func (p *Pace) MostCalls() int {
+	return min(cmp.Or(p.limits.Requests, mostConcurrency), p.limits.RequestsPerShard)
 }
 
 // Started returns the number of the last call that has started.

@@ -1,14 +1,23 @@
 package pace
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // stream is the limits of one stream, across all shards. Most sinks have a single stream. Tenants have one
 // each, so that a tenant that is refused neither uses up the retries of another nor lives on them.
 type stream struct {
+	limiter
 	budget     budget
-	quota      *quota // nil until the stream is throttled
-	throttle   throttle
+	keys       refusedKeys
 	waitedTill time.Time // the end of the last wait for the quota or the throttle
+}
+
+// limiter is what has been learned about one rate limit of the endpoint.
+type limiter struct {
+	quota    *quota // nil until a request is throttled
+	throttle throttle
 }
 
 func (p *Pace) stream(number int) *stream {
@@ -19,7 +28,7 @@ func (p *Pace) stream(number int) *stream {
 }
 
 // opensAt returns when the next call of that kind may start.
-func (s *stream) opensAt(kind Kind) (at time.Time) {
+func (s *limiter) opensAt(kind Kind) (at time.Time) {
 	// A probe that waited would get the quota's next turn, and make the refused records look bad.
 	if kind != Probe {
 		at = s.throttle.next
@@ -34,6 +43,24 @@ func (s *stream) opensAt(kind Kind) (at time.Time) {
 func (p *Pace) noteStream(t *Permit, a Answer, now time.Time) {
 	s := p.stream(t.lane.Stream)
 	s.budget.earn(a.Accepted)
+	s.keys.answered(t, a, now)
+	own := s.limiterOf(t.lane.Key)
+	if own != t.limiter { // the key has got or lost its own since the call started
+		t.limiter.throttle.inFlight--
+		own.throttle.inFlight++
+	}
+	if a.RetryAfter > 0 && s.keys.isUndecided(t.lane.Key) {
+		own.throttle.inFlight--
+	} else {
+		p.noteLimiter(own, t, a, now)
+	}
+	if a.RetryAfter > 0 { // it does not say for whom it is meant
+		s.quota = cmp.Or(s.quota, new(quota))
+		s.quota.notBefore = latest(s.quota.notBefore, now.Add(a.RetryAfter))
+	}
+}
+
+func (p *Pace) noteLimiter(s *limiter, t *Permit, a Answer, now time.Time) {
 	p.noteQuota(s, t, a, now)
 	s.throttle.end(t, a, p.started, p.limits.Waits, now)
 	if s.quota != nil && s.throttle.interval > 0 {
@@ -44,7 +71,7 @@ func (p *Pace) noteStream(t *Permit, a Answer, now time.Time) {
 	}
 }
 
-func (p *Pace) noteQuota(s *stream, t *Permit, a Answer, now time.Time) {
+func (p *Pace) noteQuota(s *limiter, t *Permit, a Answer, now time.Time) {
 	refused := a.Failure == Throttled || a.Failure == Unavailable
 	if s.quota == nil && !refused && a.RetryAfter == 0 {
 		return
@@ -80,6 +107,9 @@ func (p *Pace) HasLowQuota(stream int) bool { return p.stream(stream).throttle.i
 func (p *Pace) RetryNow() {
 	for _, s := range p.streams {
 		s.throttle.next = time.Time{}
+		for _, own := range s.keys.limiters {
+			own.throttle.next = time.Time{}
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/internal/order"
 )
 
 // attempt is a call for letters.
@@ -12,6 +13,7 @@ type attempt struct {
 	lane        *lane
 	entries     []*entry
 	letters     []*deadletter.Letter
+	keys        []order.ID       // of the entries, in a lane with keys
 	lastSuccess schedule.Success // of the lane, at the start
 }
 

@@ -18,6 +18,7 @@ type disk struct {
 	sender   *send.Sender
 	shards   Shards
 	reporter Reporter
+	removing chan struct{} // see Queue
 
 	busy          bool
 	closed        bool      // the store is
@@ -30,13 +31,17 @@ type disk struct {
 
 // letterChanges is what has yet to be written.
 type letterChanges struct {
-	delivered []record.Record
+	delivered []deadletter.Letter // without their payloads
+	expired   []deadletter.Letter // likewise
+	removeAt  time.Time           // when to write those two lists
 	refused   []deadletter.Letter
 	givenUp   []deadletter.Letter // those of refused that the schedule has made final
 	toRequeue []record.ID
 }
 
-func (c *letterChanges) empty() bool { return len(c.delivered)+len(c.refused)+len(c.toRequeue) == 0 }
+func (c *letterChanges) empty() bool {
+	return len(c.delivered)+len(c.expired)+len(c.refused)+len(c.toRequeue) == 0
+}
 
 // keepsUp reports whether the results of more calls could be stored.
 func (d *disk) keepsUp() bool { return d.failures == 0 }

@@ -7,8 +7,8 @@
 //
 // The letters of one lane that are due share a call. The size of a call starts at one letter, doubles with each success
 // and halves with each failure, which isolates bad letters. A requeue starts with a whole batch. A Retry-After or a
-// timeout pauses all letters of the lane. A Retry-After also pauses the shards, unless it is the same answer for
-// which the letter was set aside.
+// timeout pauses all letters of the lane, or with an order key only that letter (turns.go). A Retry-After also pauses
+// the shards, unless it is the same answer for which the letter was set aside.
 //
 // # State
 //
@@ -20,7 +20,7 @@
 //
 //   - A letter leaves the index only once the store has its outcome. A crash can repeat a letter, but cannot lose it.
 //   - Of the undelivered records of a key, those in the store come first. A shard asks KeysInStore before it sends,
-//     and sends no record with a key until the queue is Loaded.
+//     and waits until the removal of the key's last letter is on disk.
 //   - Only the first letter of a key is scheduled. If a crash has left that letter in the log too, it waits until the
 //     shard has acknowledged it, because earlier records of its key may be only in the log.
 //   - Spilled letters of an ordered lane are sent in order, and the shard waits for them (Blocks).

@@ -18,13 +18,18 @@ type Shards interface {
 	Unacked() map[int]tally.Ranges
 	// Redelivered counts accepted letters, and calls remove to take them out of the store.
 	Redelivered(letters []record.Record, remove func() error) error
+	// GivenUp is like Redelivered for letters that have expired or are discarded.
+	GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error
 }
 
 // Reporter counts what the worker does. It must not call the Queue.
 type Reporter interface {
-	// Delivered and DeadLettered are called once the store has those outcomes.
-	Delivered(letters []record.Record, now time.Time)
+	// Delivered, Expired and DeadLettered are called once the store has those outcomes.
+	Delivered(letters []deadletter.Letter, now time.Time)
+	Expired(letters []deadletter.Letter)
 	DeadLettered(final []deadletter.Letter)
+	// LeftBacklog is called when a letter that was backlog becomes parked or final.
+	LeftBacklog(failed deadletter.Letter)
 	// Failed reports an error of the store.
 	Failed(error)
 	// Stepped is called after each step.

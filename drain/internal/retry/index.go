@@ -19,14 +19,17 @@ type index struct {
 	loaded  bool // the letters of earlier runs are scheduled
 	lanes   map[pace.Lane]*lane
 	letters map[deadletter.Ref]scheduled // until the store has their end
+	adopted []*Adopted
 	doubt   schedule.Doubt[record.ID]
 }
 
 type scheduled struct {
 	*entry
-	lane *lane
-	key  order.ID       // 0 unless it is in a key queue
-	at   order.Position // in that key queue
+	lane     *lane
+	key      order.ID       // 0 unless it is in a key queue
+	at       order.Position // in that key queue
+	failures *failures      // in a lane with keys; nil if it has not failed since it was scheduled
+	finished bool           // it has left its key queue, and its removal is yet to be written
 }
 
 // reset empties the schedule.
@@ -38,7 +41,7 @@ func (x *index) reset() {
 
 func (x *index) lane(id pace.Lane) *lane {
 	if x.lanes[id] == nil {
-		x.lanes[id] = &lane{Lane: id, size: 1}
+		x.lanes[id] = &lane{Lane: id, size: 1, keys: newKeyNotes()}
 	}
 	return x.lanes[id]
 }
@@ -59,7 +62,7 @@ func (x *index) add(of route.Stream, letters []deadletter.Letter, keys []order.I
 		if keys != nil && blocksKey(letter, of.Rule) {
 			key = keys[i]
 		}
-		if key != 0 && !l.join(key, placeOf(letter), keyedOf(x.keys, letter, of.Rule, now)) {
+		if key != 0 && !x.join(l, key, letter, now) {
 			continue
 		}
 		w := waitingOf(letter, of.Rule, now)
@@ -79,6 +82,20 @@ func (x *index) add(of route.Stream, letters []deadletter.Letter, keys []order.I
 			l.queue.Add(e)
 		}
 	}
+}
+
+// join adds a letter that a shard has stored to its key queue. It reports whether the letter may be scheduled.
+func (x *index) join(l *lane, key order.ID, letter *deadletter.Letter, now time.Time) bool {
+	at := placeOf(letter)
+	l.byKey.Add(key, at, keyedOf(x.keys, letter, l.stream.Rule, now))
+	if IsSpilled(letter) && l.keys.names[key] == "" {
+		l.keys.names[key] = x.keys.Name(&letter.Record, letter.Shard)
+	}
+	known := l.byKey.Find(key, at)
+	if known.state == alsoInLog {
+		known.state = ready
+	}
+	return known.state == ready && l.byKey.Of(key)[0].At == at
 }
 
 func (x *index) newEntry(l *lane, w waitingLetter, key order.ID, at order.Position) *entry {

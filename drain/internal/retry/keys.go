@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
@@ -15,8 +14,8 @@ import (
 )
 
 // keyOrder moves the key queues of an index. A key queue has the letters of one key, in the order of the log. Only the
-// first is in the lane's schedule. A letter leaves its queue once the store has its end, so that a crash never
-// resends it after a later one:
+// first is in the lane's schedule. A final letter leaves its queue once the store has that end, and a delivered one at
+// once. Removals are written in order, so a crash only takes a key back to an earlier letter.
 //
 //	the first letter is    with order.UntilFinal    with order.Unlimited
 //	delivered or dropped   leaves                   leaves
@@ -27,6 +26,25 @@ type keyOrder struct {
 	shards  Shards
 	sender  *send.Sender
 	checkAt time.Time
+	// settled is the store at the last check, if only a change of the store can move a queue.
+	settled deadletter.Stats
+}
+
+// keyNotes is what a lane knows about some of its keys, beside their queues.
+type keyNotes struct {
+	names     map[order.ID]string // of those with spilled letters
+	hasMoved  map[order.ID]bool   // a letter of its queue was finished
+	inCall    map[order.ID]bool
+	unremoved map[order.ID]int // letters that have left the queue, but not yet the store
+	// hangsAt is when a letter that hangs may be sent next; see turns.go.
+	hangsAt time.Time
+}
+
+func newKeyNotes() keyNotes {
+	return keyNotes{
+		names: map[order.ID]string{}, hasMoved: map[order.ID]bool{}, inCall: map[order.ID]bool{},
+		unremoved: map[order.ID]int{},
+	}
 }
 
 // keyCheckInterval is how often the worker looks for letters that were dropped, or are no longer in the log.
@@ -39,6 +57,7 @@ type scannedKeyed struct {
 	key    order.ID
 	shard  int
 	stream route.Stream
+	name   string // in the first spilled letter of its key
 }
 
 // addScanned puts letters from the store into their key queues.
@@ -47,6 +66,12 @@ func (k *keyOrder) addScanned(found []scannedKeyed) {
 	inLog := k.shards.Unacked()
 	for _, letter := range found {
 		l := k.index.laneOf(letter.stream, letter.shard)
+		if letter.name != "" {
+			l.keys.names[letter.key] = letter.name
+		}
+		if k.index.letters[letter.ref].finished {
+			continue
+		}
 		known := l.byKey.Find(letter.key, letter.at)
 		// The shard may have added a letter and not yet confirmed it, so only the log's word on others counts.
 		wasReady := known != nil && known.state == ready
@@ -66,7 +91,13 @@ func (k *keyOrder) addScanned(found []scannedKeyed) {
 			l.queue.Requeue(scheduled.entry)
 		}
 	}
-	k.checkAt = time.Time{}
+	for _, letter := range found { // in the order of the log, so that the letters of a read lie close together
+		l := k.index.lane(letter.stream.In(letter.shard))
+		if l.byKey.CountBefore(letter.key, letter.at) == 0 {
+			k.advance(l, letter.key)
+		}
+	}
+	k.settled = deadletter.Stats{}
 }
 
 // check lets the key queues move that wait for something that the worker is not told of. It returns when to call
@@ -83,6 +114,11 @@ func (k *keyOrder) check(now time.Time) time.Time {
 		return k.checkAt
 	}
 	k.checkAt = now.Add(keyCheckInterval)
+	store := k.store.Stats()
+	if store.Letters == k.settled.Letters && store.FileBytes == k.settled.FileBytes {
+		return k.checkAt
+	}
+	k.settled = store
 	inLog := k.shards.Unacked()
 	for _, l := range k.index.lanes {
 		for key, queue := range turn.Sorted(k.sender.Turns, l.byKey.All(), l.byKey.Compare) {
@@ -90,9 +126,18 @@ func (k *keyOrder) check(now time.Time) time.Time {
 				head.Value.state = ready
 			}
 			k.advance(l, key)
+			if !k.isSettled(l, key) {
+				k.settled = deadletter.Stats{}
+			}
 		}
 	}
 	return k.checkAt
+}
+
+// isSettled reports whether check has nothing more to do for a key while the store stays as it is.
+func (k *keyOrder) isSettled(l *lane, key order.ID) bool {
+	queue := l.byKey.Of(key)
+	return len(queue) == 0 || queue[0].Value.state != alsoInLog && !l.keys.inCall[key]
 }
 
 // advance removes the dropped letters from the start of a key queue, and schedules its first letter.
@@ -107,13 +152,33 @@ func (k *keyOrder) advance(l *lane, key order.ID) {
 			k.index.unschedule(head.Value.ref)
 			l.byKey.Remove(key, head.At)
 		case !isScheduled && head.Value.state == ready:
-			l.queue.Add(k.index.newEntry(l, head.Value.waitingLetter, key, head.At))
+			l.queue.AddAt(k.index.newEntry(l, head.Value.waitingLetter, key, head.At), time.Now()) // so keys take turns
 			return
 		default:
 			return
 		}
 	}
+	delete(l.keys.names, key)
+	delete(l.keys.hasMoved, key)
 	k.shards.Wake()
+}
+
+// finish lets the key of a letter move on before its removal is written. It reports whether the key has more letters,
+// so that nobody waits for the removal.
+func (k *keyOrder) finish(e *entry) (hasMore bool) {
+	was := k.index.letters[e.Key]
+	if was.key == 0 {
+		return false
+	}
+	was.finished = true
+	k.index.letters[e.Key] = was
+	l := was.lane
+	l.cache.drop(e.Key)
+	l.keys.unremoved[was.key]++
+	l.keys.hasMoved[was.key] = true
+	l.byKey.Remove(was.key, was.at)
+	k.advance(l, was.key)
+	return len(l.byKey.Of(was.key)) > 0
 }
 
 // leave takes a letter out of the schedule, because it is delivered, final or unreadable. In the last two cases,
@@ -125,6 +190,13 @@ func (k *keyOrder) leave(ref deadletter.Ref, state keyedState) {
 		return
 	}
 	l := was.lane
+	l.cache.drop(ref)
+	if was.finished {
+		l.keys.unremoved[was.key]--
+	}
+	if l.keys.unremoved[was.key] == 0 {
+		delete(l.keys.unremoved, was.key)
+	}
 	stays := state == unreadable || state == final && l.stream.Rule.Patience == order.Unlimited
 	if letter := l.byKey.Find(was.key, was.at); stays && letter != nil {
 		letter.state = state
@@ -170,51 +242,5 @@ func (k *keyOrder) dueInTurn(l *lane, n int, now time.Time) []*entry {
 		if inTurn {
 			return due
 		}
-	}
-}
-
-// follower is a letter that could be sent after the first of its key queue.
-type follower struct {
-	order.Entry[keyedLetter]
-	key order.ID
-}
-
-// followers returns up to n letters that directly follow the entries in their key queues.
-// Each key gets an equal share. A letter that has failed is left alone, since it will probably fail again.
-func (k *keyOrder) followers(l *lane, entries []*entry, n int) (all []follower) {
-	for _, e := range entries {
-		key := k.index.letters[e.Key].key
-		if key == 0 || e.Reason == schedule.Suspect {
-			continue
-		}
-		rest := l.byKey.Of(key)[1:]
-		for _, next := range rest[:min(len(rest), n/len(entries))] {
-			_, isScheduled := k.index.letters[next.Value.ref]
-			if isScheduled || next.Value.state != ready {
-				break
-			}
-			all = append(all, follower{next, key})
-		}
-	}
-	return all
-}
-
-// extend adds followers to a call whose sink delivers no record after one that fails.
-func (k *keyOrder) extend(c *attempt, room pace.Size) {
-	if !c.lane.stream.Rule.Keyed() || c.lane.stream.Rule.Call != order.Prefix {
-		return
-	}
-	var cut order.ID // the key whose queue has been cut short
-	for _, next := range k.followers(c.lane, c.entries, room.Records) {
-		letter := c.lane.cache[next.Value.ref]
-		if next.key == cut || letter == nil || len(letter.Payload) > room.Bytes || !k.store.Has(letter.ID) {
-			cut = next.key
-			continue
-		}
-		room.Bytes -= len(letter.Payload)
-		e := k.index.newEntry(c.lane, next.Value.waitingLetter, next.key, next.At)
-		c.lane.queue.AddTaken(e)
-		c.entries = append(c.entries, e)
-		c.letters = append(c.letters, letter)
 	}
 }

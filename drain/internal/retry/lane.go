@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/order"
 )
 
@@ -23,6 +24,7 @@ type lane struct {
 	queue    schedule.Queue[deadletter.Ref]
 	pagedOut pagedOut
 	byKey    order.Queues[keyedLetter] // see keys.go
+	keys     keyNotes
 	backoff  pace.Backoff
 	trouble  send.Trouble
 	mistakes int // suspects that were accepted
@@ -32,12 +34,12 @@ type lane struct {
 	size      int
 	failures  int // since a record of the lane was accepted
 	calls     int
+	lastCall  uint64 // the number of its permit
 	restUntil time.Time
 	// retryAfter is the part of that rest for which the endpoint has asked.
 	retryAfter time.Time
 	flaky      bool // the requests of the shard fail at random
-	// To read one letter costs about as much as to read many, so those that are due are read together.
-	cache map[deadletter.Ref]*deadletter.Letter
+	cache      cache
 }
 
 // reopen ends the lane's backoff.
@@ -77,6 +79,9 @@ func (l *lane) ask(sender *send.Sender, now time.Time) (again time.Time, ok bool
 	if l.restUntil.After(now) {
 		return l.restUntil, false
 	}
+	if l.stream.Rule.Keyed() { // see turns.go
+		return time.Time{}, true
+	}
 	again, ok = l.backoff.Ask(now)
 	return again, ok && l.calls < l.mostCalls(sender)
 }
@@ -106,12 +111,19 @@ func (l *lane) growCalls(batchRecords int) { l.size = min(2*l.size, batchRecords
 // shrinkCalls follows the failure of a call with that many letters.
 func (l *lane) shrinkCalls(letters int) { l.size = max(letters/2, 1) }
 
-func (l *lane) callStarted(permit *pace.Permit) {
+func (l *lane) callStarted(permit *pace.Permit, keys []order.ID) {
+	for _, key := range keys {
+		l.keys.inCall[key] = true
+	}
 	l.calls++
+	l.lastCall = permit.Number
 	l.backoff.Start(permit)
 }
 
-func (l *lane) callEnded(permit *pace.Permit) {
+func (l *lane) callEnded(permit *pace.Permit, keys []order.ID) {
+	for _, key := range keys {
+		delete(l.keys.inCall, key)
+	}
 	l.calls--
 	l.backoff.End(permit)
 }
@@ -130,15 +142,8 @@ func (l *lane) delivered(e *entry) (wasSuspect bool) {
 func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spilled bool) {
 	l.failures++
 	l.trouble = send.TroubleOf(f, blame.Endpoint)
-	if until := v.Ended.Add(v.RetryAfter); until.After(l.retryAfter) {
-		l.retryAfter = until
-	}
-	rest := v.RetryAfter
-	if f.Class == blame.TimedOut {
-		rest = v.Ended.Sub(v.Permit.Started) // letters that hang get at most half of the time
-	}
-	if until := v.Ended.Add(rest); until.After(l.restUntil) {
-		l.restUntil = until
+	if !l.stream.Rule.Keyed() {
+		l.rest(f, v)
 	}
 	stillRefused := spilled && !f.Class.Objects()
 	ofEndpoint := f.Unsent || f.Class == blame.Throttled || stillRefused
@@ -154,12 +159,12 @@ func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spill
 	}
 }
 
-// join adds a letter that a shard has stored to its key queue. It reports whether the letter may be scheduled.
-func (l *lane) join(key order.ID, at order.Position, letter keyedLetter) bool {
-	l.byKey.Add(key, at, letter)
-	known := l.byKey.Find(key, at)
-	if known.state == alsoInLog {
-		known.state = ready
+// rest pauses all letters after a Retry-After or a timeout.
+func (l *lane) rest(f send.Failure, v send.Result) {
+	l.retryAfter = wait.Latest(l.retryAfter, v.Ended.Add(v.RetryAfter))
+	rest := v.RetryAfter
+	if f.Class == blame.TimedOut {
+		rest = v.Ended.Sub(v.Permit.Started) // letters that hang get at most half of the time
 	}
-	return known.state == ready && l.byKey.Of(key)[0].At == at
+	l.restUntil = wait.Latest(l.restUntil, v.Ended.Add(rest))
 }

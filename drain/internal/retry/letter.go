@@ -8,13 +8,15 @@ import (
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/internal/order"
-	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 )
 
 // IsSpilled tells a letter that only made way for other records from one that was parked for its own failures.
 func IsSpilled(l *deadletter.Letter) bool { return l.Parked && l.Attempts == 0 }
+
+// IsBacklog is like deadletter.Letter.IsBacklog, and disregards attempts that have not been stored.
+func IsBacklog(l *deadletter.Letter) bool { return l.Parked && l.Reason == deadletter.BacklogReason }
 
 // waitingLetter is what the schedule needs to know of a letter.
 type waitingLetter struct {
@@ -43,9 +45,10 @@ func waitingOf(l *deadletter.Letter, rule order.Rule, now time.Time) waitingLett
 // keyedLetter is a letter in a key queue.
 type keyedLetter struct {
 	waitingLetter
-	id      record.ID
-	state   keyedState
-	failure *keyFailure // nil if it has never failed
+	id       record.ID
+	state    keyedState
+	appended int64       // in Unix nanoseconds
+	failure  *keyFailure // nil if it has never failed
 }
 
 // keyedState says whether the first letter of a key queue may be scheduled.
@@ -80,7 +83,7 @@ func blocksKey(l *deadletter.Letter, rule order.Rule) bool {
 }
 
 func keyedOf(keys *route.Keys, l *deadletter.Letter, rule order.Rule, now time.Time) keyedLetter {
-	keyed := keyedLetter{waitingLetter: waitingOf(l, rule, now), id: l.ID}
+	keyed := keyedLetter{waitingLetter: waitingOf(l, rule, now), id: l.ID, appended: l.Appended.UnixNano()}
 	if !l.Parked && !l.Requeued {
 		keyed.state = final
 	}
@@ -91,5 +94,5 @@ func keyedOf(keys *route.Keys, l *deadletter.Letter, rule order.Rule, now time.T
 }
 
 func failureOf(keys *route.Keys, l *deadletter.Letter) *keyFailure {
-	return &keyFailure{key: sinks.CleanReason(keys.Text(&l.Record, l.Shard)), reason: l.Reason, status: l.Status}
+	return &keyFailure{key: keys.Name(&l.Record, l.Shard), reason: l.Reason, status: l.Status}
 }

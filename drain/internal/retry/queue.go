@@ -9,24 +9,31 @@ import (
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Queue is the retry queue of one sink. It is safe for concurrent use, and only Run does I/O.
+// Queue is the retry queue of one sink. It is safe for concurrent use, and only Run and Discard do I/O.
 type Queue struct {
 	store  *deadletter.Store
 	sender *send.Sender
 	worker send.Worker
+	expiry source.Expiry
+	// removing is a lock, held from counting letters until they are removed, so that none is counted twice.
+	removing chan struct{}
 
 	mu    sync.Mutex
 	index index
 }
 
 // New returns a queue that is empty and not Loaded until Run has scanned the store.
-func New(store *deadletter.Store, sender *send.Sender, w send.Worker) *Queue {
-	q := &Queue{store: store, sender: sender, worker: w, index: index{keys: sender.Router.Keys, capacity: maxScheduled}}
+func New(store *deadletter.Store, sender *send.Sender, expiry source.Expiry, w send.Worker) *Queue {
+	q := &Queue{
+		store: store, sender: sender, worker: w, expiry: expiry, removing: make(chan struct{}, 1),
+		index: index{keys: sender.Router.Keys, capacity: maxScheduled},
+	}
 	q.reset()
 	return q
 }
@@ -47,9 +54,12 @@ func (q *Queue) Run(ctx context.Context, shards Shards, reporter Reporter) error
 	keys := &keyOrder{index: &q.index, store: q.store, shards: shards, sender: q.sender}
 	d := &disk{
 		store: q.store, index: &q.index, keys: keys, loop: loop, sender: q.sender, shards: shards, reporter: reporter,
-		scanAt: time.Now(),
+		removing: q.removing, scanAt: time.Now(),
 	}
-	w := &worker{index: &q.index, keys: keys, disk: d, loop: loop, sender: q.sender, shards: shards, reporter: reporter}
+	w := &worker{
+		index: &q.index, keys: keys, disk: d, loop: loop, sender: q.sender, shards: shards, reporter: reporter,
+		turns: keyTurns{index: &q.index, keys: keys, sender: q.sender, waker: q.worker.Waker}, expiry: q.expiry,
+	}
 	ofWatcher := q.sender.Turns.Join()
 	loop.Go(func() { d.watchRequeues(ofWatcher) })
 	loop.Run(send.Task{Step: w.step, Lock: &q.mu})
@@ -121,45 +131,50 @@ func (q *Queue) Health(id pace.Lane) send.Health {
 	return q.index.lane(id).health()
 }
 
-// KeysInStore returns those of the keys that have a key queue.
+// KeysInStore returns those of the keys that wait for a letter. Until the queue is Loaded, that is all of them.
 func (q *Queue) KeysInStore(id pace.Lane, keys []order.ID) (inStore map[order.ID]bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	queues := &q.index.lane(id).byKey
-	if queues.Len() == 0 {
+	l := q.index.lane(id)
+	if q.index.loaded && l.byKey.Len()+len(l.keys.unremoved) == 0 {
 		return nil
 	}
 	inStore = map[order.ID]bool{}
 	for _, key := range keys {
-		if len(queues.Of(key)) > 0 {
+		if q.index.head(l, key).State != NotInStore {
 			inStore[key] = true
 		}
 	}
 	return inStore
 }
 
-// FirstInStore returns the position of the first letter of a key, if it has a key queue.
-func (q *Queue) FirstInStore(id pace.Lane, key order.ID) (wab.Position, bool) {
+// FirstInStore describes the first letter of a key.
+func (q *Queue) FirstInStore(id pace.Lane, key order.ID) Head {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	queue := q.index.lane(id).byKey.Of(key)
-	if len(queue) == 0 {
-		return wab.Position{}, false
-	}
-	return wab.Position(queue[0].At), true
+	return q.index.head(q.index.lane(id), key)
+}
+
+// LastAccepted returns when the endpoint last accepted a call of a lane, from the log or from the store.
+func (q *Queue) LastAccepted(id pace.Lane) time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.index.lane(id).queue.LastSuccess().End
 }
 
 // KeyStatus describes the letters of one key.
 type KeyStatus struct {
 	Shard   int
 	Letters int
-	// Stuck says that the first letter has failed. The other fields describe it then.
-	Stuck  bool
-	Key    string
-	ID     record.ID
-	Reason string
-	Status int
-	Final  bool
+	Hash    order.ID
+	Key     string
+	// The other fields describe the first letter.
+	ID       record.ID
+	Appended time.Time
+	Stuck    bool // it has failed
+	Reason   string
+	Status   int
+	Final    bool
 }
 
 // VisitKeys calls visit for each key with letters, in no order. visit must not call the queue.
@@ -167,9 +182,12 @@ func (q *Queue) VisitKeys(visit func(KeyStatus)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, l := range q.index.lanes {
-		for _, queue := range l.byKey.All() {
+		for key, queue := range l.byKey.All() {
 			head := &queue[0].Value
-			status := KeyStatus{Shard: l.Shard, Letters: len(queue), ID: head.id, Final: head.state == final}
+			status := KeyStatus{
+				Shard: l.Shard, Letters: len(queue), Hash: key, Key: l.keys.names[key],
+				ID: head.id, Appended: time.Unix(0, head.appended), Final: head.state == final,
+			}
 			if f := head.failure; f != nil {
 				status.Stuck = true
 				status.Key = f.key

@@ -2,14 +2,17 @@ package retry
 
 import (
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -133,5 +136,39 @@ func TestAnotherSendersSuccessIsEvidenceAgainstAParkedRecord(t *testing.T) {
 		if got := x.lanes[quiet.In(0)].queue.LastSuccess() == success; got != want {
 			t.Errorf("a success of %+v counts: %v, want %v", busy, got, want)
 		}
+	}
+}
+
+// A shard may still be sending while the queue stops.
+func TestAStoppedQueueBlocksEveryKey(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.route.Order.OrderKey = "{.key}"
+		r.start(acceptAll)
+		isBlocked := func() bool { return r.KeysInStore(pace.Lane{}, []order.ID{1})[1] }
+		if r.after(time.Second); isBlocked() {
+			t.Error("a key without letters is blocked")
+		}
+		r.halt()
+		r.halt = func() {}
+		if !isBlocked() {
+			t.Error("a key is free although its letters are unknown")
+		}
+	})
+}
+
+func TestTheLettersOfKeysShareReadsAndWrites(t *testing.T) {
+	const n = 6000
+	for _, keys := range []int{1, 7, n} {
+		withRig(t, func(t *testing.T, r *rig) {
+			r.keys = keys
+			r.add(n, deadletter.Letter{Requeued: true, Reason: strings.Repeat("x", 1000)})
+			r.route.Order.OrderKey = "{.key}"
+			r.capacity = maxScheduled
+			r.start(acceptAll)
+			got := r.after(time.Minute)
+			if reads := r.disk.reads.Load(); len(got) != n || reads > 10 || r.removals > n/100 {
+				t.Errorf("%d keys: %d letters took %d reads and %d removals", keys, len(got), reads, r.removals)
+			}
+		})
 	}
 }

@@ -6,14 +6,15 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 )
 
-// maxCached limits the payload bytes in the caches of all lanes.
+// maxCached limits the bytes that all lanes together read at a time. A lane with keys keeps up to three reads.
 const maxCached = 32 << 20
 
 // cached returns the letters of the leading entries that have been read, and that nobody has dropped since.
 func (d *disk) cached(l *lane, entries []*entry) (letters []*deadletter.Letter) {
 	for _, e := range entries {
-		letter := l.cache[e.Key]
+		letter := l.cache.get(e.Key)
 		if letter == nil || !d.store.Has(letter.ID) {
+			l.cache.drop(e.Key)
 			break
 		}
 		letters = append(letters, letter)
@@ -21,52 +22,75 @@ func (d *disk) cached(l *lane, entries []*entry) (letters []*deadletter.Letter) 
 	return letters
 }
 
-// cacheBytes returns the limit for the cache of one lane.
+// cacheBytes returns the limit for one read into the cache of a lane.
 func (d *disk) cacheBytes() int {
 	return min(d.sender.Router.Batch.Bytes, maxCached/len(d.index.lanes))
 }
 
-// readDue reads the next letters of l into the cache, unless another job is running.
+// readDue reads the next letters of l into the cache, unless another job is running. Each key that is moving gets an
+// equal share of the read, because the letters of different keys share their files.
 func (d *disk) readDue(l *lane, now time.Time) {
 	if d.busy {
 		return
 	}
-	l.cache = nil // so that none of these is sent meanwhile
-	share := d.cacheBytes()
-	entries := d.keys.dueInTurn(l, d.sender.Router.Batch.Records, now)
-	refs := make([]deadletter.Ref, len(entries))
-	for i, e := range entries {
-		refs[i] = e.Key
+	share, batch := d.cacheBytes(), d.sender.Router.Batch.Records
+	if !l.stream.Rule.Keyed() || d.cacheIsFull(l) {
+		l.cache = cache{}
 	}
-	for _, next := range d.keys.followers(l, entries, d.sender.Router.Batch.Records-len(entries)) {
-		refs = append(refs, next.Value.ref)
+	entries := d.keys.dueInTurn(l, batch, now)
+	var refs []deadletter.Ref
+	for _, e := range entries {
+		if l.cache.get(e.Key) == nil {
+			refs = append(refs, e.Key)
+		}
+	}
+	due := len(refs)
+	refs = append(refs, d.keys.upcoming(l, entries, max(lettersAhead, 2*batch))...)
+	if len(refs) == 0 {
+		return
 	}
 	var letters []*deadletter.Letter
 	d.job(func() (err error) {
 		letters, err = d.store.ReadWaiting(refs, share)
 		return err
 	}, func(err error, now time.Time) {
-		l.cache = map[deadletter.Ref]*deadletter.Letter{}
 		for i, letter := range letters {
-			if letter != nil {
-				l.cache[refs[i]] = letter
-				continue
+			switch {
+			case letter != nil:
+				l.cache.put(refs[i], letter)
+			case i < due:
+				d.missing(refs[i], err, now)
 			}
-			if isFollower := i >= len(entries); isFollower {
-				continue
-			}
-			if err != nil {
-				d.keys.leave(refs[i], unreadable)
-			} else {
-				d.keys.leave(refs[i], final) // or dropped
-			}
-			d.shards.Wake()
-			d.scanLater(now)
 		}
 		if err != nil {
 			l.readFailed(now)
 		}
 	})
+}
+
+// lettersAhead is how many letters of moving keys a lane reads before they are due.
+const lettersAhead = 4000
+
+func (d *disk) cacheIsFull(l *lane) bool {
+	return l.cache.bytes > 2*d.cacheBytes()+lettersAhead*cachedOverhead
+}
+
+// missing handles a letter that was due, and that a read with that error has not found.
+func (d *disk) missing(ref deadletter.Ref, err error, now time.Time) {
+	if err != nil {
+		d.keys.leave(ref, unreadable)
+	} else {
+		d.keys.leave(ref, final) // or dropped
+	}
+	d.shards.Wake()
+	d.scanLater(now)
+}
+
+// readAhead reads the letters that follow a call while it is in flight, if the next call would lack some.
+func (d *disk) readAhead(c attempt, now time.Time) {
+	if !d.cacheIsFull(c.lane) && d.keys.lacksNext(c) {
+		d.readDue(c.lane, now)
+	}
 }
 
 // readPage moves up to n letters from the start of list into the schedule and the cache, unless another job is running.
@@ -81,7 +105,7 @@ func (d *disk) readPage(l *lane, list *refQueue, n int) {
 		return err
 	}, func(err error, now time.Time) {
 		list.drop(len(letters))
-		l.cache = make(map[deadletter.Ref]*deadletter.Letter, len(letters))
+		l.cache = cache{}
 		for i, letter := range letters {
 			if letter == nil { // it has left the store, or cannot be read at present
 				d.scanLater(now)
@@ -90,7 +114,7 @@ func (d *disk) readPage(l *lane, list *refQueue, n int) {
 			if _, known := d.index.letters[refs[i]]; known {
 				continue
 			}
-			l.cache[refs[i]] = letter
+			l.cache.put(refs[i], letter)
 			d.index.schedule(l, waitingOf(letter, l.stream.Rule, now))
 		}
 		if err != nil {
@@ -99,10 +123,9 @@ func (d *disk) readPage(l *lane, list *refQueue, n int) {
 	})
 }
 
-// dropCache frees the cache of a lane with nothing due, unless a pending write will make the next letters of keys due.
+// dropCache frees the cache of a lane with nothing due, unless keys may continue after a pause.
 func (d *disk) dropCache(l *lane) {
-	followersAreNext := l.stream.Rule.Keyed() && !d.changes.empty()
-	if !followersAreNext {
-		l.cache = nil
+	if l.byKey.Len() == 0 {
+		l.cache = cache{}
 	}
 }

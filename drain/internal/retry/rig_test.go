@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,10 +14,12 @@ import (
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
@@ -29,30 +32,42 @@ func (sinkFunc) Close() error { return nil }
 // rig is a queue on a real store, in virtual time. It stands in for the shards and the statistics.
 type rig struct {
 	*Queue
-	t     *testing.T
-	store *deadletter.Store
-	able  sinks.Abilities
-	route route.Config
-	halt  func()
+	t        *testing.T
+	store    *deadletter.Store
+	disk     *countingDisk
+	capacity int // of the schedule
+	keys     int // see add
+	able     sinks.Abilities
+	route    route.Config
+	halt     func()
 
 	mu        sync.Mutex
 	inLog     tally.Ranges
 	delivered []uint64 // the indexes that the sink has accepted
 	status    Status
+	removals  int
 }
 
-func (*rig) Wake()                                                    {}
-func (*rig) Redelivered(_ []record.Record, remove func() error) error { return remove() }
-func (*rig) Delivered([]record.Record, time.Time)                     {}
-func (*rig) DeadLettered([]deadletter.Letter)                         {}
-func (*rig) CallStarted()                                             {}
-func (*rig) CallEnded(send.Result)                                    {}
-func (r *rig) CallAbandoned()                                         { r.t.Error("a call was abandoned") }
+func (*rig) Wake()                                    {}
+func (*rig) Delivered([]deadletter.Letter, time.Time) {}
+func (*rig) DeadLettered([]deadletter.Letter)         {}
+func (*rig) CallStarted()                             {}
+func (*rig) CallEnded(send.Result)                    {}
+func (r *rig) CallAbandoned()                         { r.t.Error("a call was abandoned") }
 
+func (*rig) GivenUp(_ tally.Kind, _ []record.Coordinate, remove func() error) error { return remove() }
+
+func (*rig) LeftBacklog(deadletter.Letter)    {}
+func (*rig) Expired([]deadletter.Letter)      {}
 func (r *rig) InvalidOutcomes()               { r.t.Error("invalid outcomes") }
 func (r *rig) Failed(err error)               { r.t.Error(err) }
 func (*rig) Panicked(_ bool, value any) error { panic(value) }
 func (r *rig) Stepped(status Status)          { r.locked(func() { r.status = status }) }
+
+func (r *rig) Redelivered(_ []record.Record, remove func() error) error {
+	r.locked(func() { r.removals++ })
+	return remove()
+}
 
 func (r *rig) Unacked() (all map[int]tally.Ranges) {
 	r.locked(func() { all = map[int]tally.Ranges{0: r.inLog} })
@@ -74,8 +89,12 @@ func (r *rig) must(err error) {
 
 func withRig(t *testing.T, test func(*testing.T, *rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		store, err := deadletter.Open(vfstest.NewDisk(), deadletter.Options{})
+		disk := &countingDisk{FS: vfstest.NewDisk()}
+		store, err := deadletter.Open(disk, deadletter.Options{})
 		r := &rig{t: t, store: store, route: route.Config{Batch: pace.Size{Records: 1000, Bytes: 4 << 20}, InFlight: 4}}
+		r.disk = disk
+		r.keys = 2
+		r.capacity = minScheduledInLane
 		r.must(err)
 		defer store.Close()
 		test(t, r)
@@ -101,8 +120,8 @@ func (r *rig) start(respond func(sinks.Batch) []sinks.Outcome) {
 	}
 	config := send.Config{SinkTimeout: time.Minute, StopTimeout: 5 * time.Second, Waits: waits}
 	sender := send.New(sink, route.New(r.able, r.route), config)
-	r.Queue = New(r.store, sender, send.Worker{Waker: wait.NewWaker(), Reporter: r})
-	r.index.capacity = minScheduledInLane
+	r.Queue = New(r.store, sender, source.Expiry{}, send.Worker{Waker: wait.NewWaker(), Reporter: r})
+	r.index.capacity = r.capacity
 	ctx, cancel := context.WithCancel(r.t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx, r, r) }()
@@ -113,7 +132,7 @@ func (r *rig) start(respond func(sinks.Batch) []sinks.Outcome) {
 }
 
 func (r *rig) checkScheduled() {
-	const most = 4 * minScheduledInLane
+	most := 4 * r.capacity
 	r.Queue.mu.Lock()
 	defer r.Queue.mu.Unlock()
 	if n := len(r.index.letters); n > most && !r.t.Failed() {
@@ -121,13 +140,13 @@ func (r *rig) checkScheduled() {
 	}
 }
 
-// add stores n letters like the model, in the opposite of the log's order. Their key is their index modulo 2.
+// add stores n letters like the model, in the opposite of the log's order. Their key is their index modulo r.keys.
 func (r *rig) add(n int, model deadletter.Letter) (ids []record.ID) {
 	var letters []deadletter.Letter
 	for i := n - 1; i >= 0; i-- {
 		l := model
 		l.Died = time.Now()
-		l.Payload = fmt.Appendf(nil, `{"key": %d}`, i%2)
+		l.Payload = fmt.Appendf(nil, `{"key": %d}`, i%r.keys)
 		l.Index = uint64(i)
 		l.ID = record.ComputeID(l.Segment, l.Index, l.Payload)
 		letters = append(letters, l)
@@ -162,4 +181,15 @@ func failing(failure sinks.Outcome, isBad func(record.Record) bool) func(sinks.B
 		}
 		return out
 	}
+}
+
+// countingDisk counts the files that are opened for reading.
+type countingDisk struct {
+	vfs.FS
+	reads atomic.Int64
+}
+
+func (d *countingDisk) OpenRead(name string) (vfs.File, error) {
+	d.reads.Add(1)
+	return d.FS.OpenRead(name)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
@@ -89,6 +90,7 @@ func (d *disk) listWaiting(now time.Time) (found scanResult, keyed []scannedKeye
 		return nil, nil, nil
 	}
 	found = scanResult{}
+	named := map[pace.Lane]bool{}
 	for l, err := range d.store.List() {
 		if d.loop.Stopping() {
 			return nil, nil, nil
@@ -101,7 +103,12 @@ func (d *disk) listWaiting(now time.Time) (found scanResult, keyed []scannedKeye
 		missing--
 		of := router.StreamOf(&l.Record)
 		if key := router.Keys.IDOf(&l.Record, l.Shard, of); key != 0 {
-			keyed = append(keyed, scannedKeyed{keyedOf(router.Keys, &l, of.Rule, now), placeOf(&l), key, l.Shard, of})
+			letter := scannedKeyed{keyedOf(router.Keys, &l, of.Rule, now), placeOf(&l), key, l.Shard, of, ""}
+			if queue := of.In(l.Shard).ForKey(key); l.Attempts == 0 && !named[queue] {
+				named[queue] = true
+				letter.name = router.Keys.Name(&l.Record, l.Shard)
+			}
+			keyed = append(keyed, letter)
 		} else if isWaiting {
 			block := letterBlock{segment: l.Segment, number: l.Index / blockRecords, shard: l.Shard, stream: of}
 			found[block] = append(found[block], scannedLetter{waitingOf(&l, of.Rule, now), l.Index})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/schedule"
@@ -21,6 +22,8 @@ import (
 type worker struct {
 	index    *index
 	keys     *keyOrder
+	turns    keyTurns
+	expiry   source.Expiry
 	disk     *disk
 	loop     *send.Loop
 	sender   *send.Sender
@@ -31,6 +34,7 @@ type worker struct {
 
 // step starts every call and job that is ready.
 func (w *worker) step(now time.Time) send.Next {
+	w.finishAdopted()
 	next := wait.Earliest(w.keys.check(now), w.disk.startJob(now))
 	status := Status{Health: send.Health{State: w.disk.state(now)}}
 	for _, l := range turn.Sorted(w.sender.Turns, maps.All(w.index.lanes), pace.Lane.Compare) {
@@ -55,10 +59,11 @@ func (w *worker) step(now time.Time) send.Next {
 			status.Health = health
 		}
 	}
+	next = wait.Earliest(next, w.disk.startJob(now)) // letters may have expired
 	status.Loop = w.loop.Status()
 	status.Records = w.inFlight
 	w.reporter.Stepped(status)
-	return send.Next{At: wait.Earliest(next, status.NextAttempt), Done: w.disk.closed}
+	return send.Next{At: wait.Earliest(next, status.NextAttempt), Busy: len(w.index.adopted) > 0, Done: w.disk.closed}
 }
 
 // sendNext starts a call for the letters of l that are due. If it cannot, it returns false and when to try again.
@@ -74,37 +79,66 @@ func (w *worker) sendNext(l *lane, now time.Time) (again time.Time, ok bool) {
 		return again, false
 	}
 	limit := l.callSize(w.sender)
-	due := w.keys.dueInTurn(l, limit.Records, now)
+	due, again := w.due(l, limit.Records, now)
 	if len(due) == 0 {
-		return now, false
+		return again, false
 	}
 	letters := w.disk.cached(l, due)
 	if len(letters) == 0 {
 		w.disk.readDue(l, now)
 		return time.Time{}, false
 	}
+	if w.expire(l, due, letters, now) {
+		return time.Time{}, true
+	}
 	c := attempt{lane: l, letters: letters, lastSuccess: l.queue.LastSuccess()}
 	c.letters = letters[:c.batch().Fitting(limit)]
 	c.entries = l.queue.Take(len(c.letters), now)
-	taken := c.batch().Size()
-	w.keys.extend(&c, pace.Size{Records: limit.Records - taken.Records, Bytes: limit.Bytes - taken.Bytes})
+	if l.stream.Rule.Keyed() && w.sender.Pacer.HasRoom(l.Lane, now) {
+		taken := c.batch().Size()
+		w.keys.extend(&c, pace.Size{Records: limit.Records - taken.Records, Bytes: limit.Bytes - taken.Bytes})
+		for _, e := range c.entries {
+			c.keys = append(c.keys, w.index.letters[e.Key].key)
+		}
+	}
 	batch := c.batch()
-	permit, again := w.loop.Permit(l.Lane, pace.Delivery, batch.Size(), now)
+	permit, again := w.loop.Permit(l.ForKey(order.Majority(c.keys)), pace.Delivery, batch.Size(), now)
 	if permit == nil {
 		l.queue.Return(c.entries)
 		return again, false
 	}
-	l.callStarted(permit)
+	l.callStarted(permit, c.keys)
 	w.inFlight += batch.Len()
 	b := sinks.Batch{Shard: l.Shard, Records: batch.Records, Key: record.BatchKey(batch.Records), Attempt: 1}
 	w.loop.Call(permit, b, l.stream.Rule, func(v send.Result) pace.Failure { return w.finish(c, v) })
+	w.disk.readAhead(c, now)
 	return time.Time{}, true
+}
+
+// due returns up to n entries for the next call, or when to ask again.
+func (w *worker) due(l *lane, n int, now time.Time) ([]*entry, time.Time) {
+	if l.stream.Rule.Keyed() {
+		return w.turns.next(l, n, now)
+	}
+	return l.queue.Peek(n, now), now
+}
+
+// expire gives up the letters that are backlog and too old, and reports whether there were any.
+func (w *worker) expire(l *lane, entries []*entry, letters []*deadletter.Letter, now time.Time) (expired bool) {
+	for i, letter := range letters {
+		if IsBacklog(letter) && w.expiry.Expired(&letter.Record, now) {
+			l.queue.Remove(entries[i])
+			w.disk.expired(entries[i], *letter, now)
+			expired = true
+		}
+	}
+	return expired
 }
 
 // finish applies the result of a call.
 func (w *worker) finish(c attempt, v send.Result) (forPace pace.Failure) {
 	l := c.lane
-	l.callEnded(v.Permit)
+	l.callEnded(v.Permit, c.keys)
 	w.inFlight -= len(c.entries)
 	blockedShard := l.queue.InOrder()
 	spilled := c.entries[0].Reason == schedule.Spilled
@@ -118,11 +152,15 @@ func (w *worker) finish(c attempt, v send.Result) (forPace pace.Failure) {
 		l.queue.Remove(c.entries[i])
 		letter := c.failedLetter(i, v)
 		w.keys.noteFailure(&letter)
-		w.disk.changes.refused = append(w.disk.changes.refused, letter)
+		w.replace(c.letters[i], letter)
 	}
 	for _, f := range v.Failures {
+		isFirstFailure := !w.turns.hasFailed(c.entries[f.Records[0]])
 		w.failed(c, f, v)
 		l.backOff(w.sender, f, v, spilled)
+		if isFirstFailure || f.Unsent {
+			l.backoff.KeyFailed(f.Unsent)
+		}
 		ofEndpoint := !suspects && !f.Class.Objects() // that a suspect fails again says nothing about the endpoint
 		if f.Class == blame.Throttled && !spilled {
 			ofEndpoint = f.Status != c.letters[f.Records[0]].Status // unless the letter was set aside for this answer
@@ -145,10 +183,19 @@ func (w *worker) accepted(c attempt, v send.Result) {
 		if wasSuspect := c.lane.delivered(e); wasSuspect {
 			w.index.doubt.Raise(v.Ended)
 		}
-		w.disk.changes.delivered = append(w.disk.changes.delivered, c.letters[i].Record)
+		w.disk.delivered(e, *c.letters[i], v.Ended)
 	}
 	c.lane.growCalls(w.sender.Router.Batch.Records)
 	w.index.accepted(c.lane, successOf(v))
+}
+
+// replace has a letter stored with its failure.
+func (w *worker) replace(was *deadletter.Letter, failed deadletter.Letter) {
+	if IsBacklog(was) {
+		w.reporter.LeftBacklog(failed)
+		was.Reason = failed.Reason
+	}
+	w.disk.changes.refused = append(w.disk.changes.refused, failed)
 }
 
 func successOf(v send.Result) schedule.Success {
@@ -158,8 +205,15 @@ func successOf(v send.Result) schedule.Success {
 // failed puts the letters of f back into the schedule.
 func (w *worker) failed(c attempt, f send.Failure, v send.Result) {
 	l := c.lane
-	if !f.Unsent {
+	keyed := l.stream.Rule.Keyed()
+	isIsolatedKey := keyed && len(c.entries) == 1 // other keys need no smaller calls
+	if !f.Unsent && !isIsolatedKey {
 		l.shrinkCalls(len(c.entries))
+	}
+	if keyed && !f.Unsent {
+		for _, i := range f.Records {
+			w.turns.failed(c.entries[i], f, v)
+		}
 	}
 	alone := len(f.Records) == 1 || w.sender.Router.Able.OneByOne
 	if f.Unsent || !alone {
@@ -179,22 +233,29 @@ func (w *worker) failed(c attempt, f send.Failure, v send.Result) {
 	}
 	changes := &w.disk.changes
 	for _, i := range f.Records {
-		e, letter := c.entries[i], c.failedLetter(i, v)
+		e := c.entries[i]
+		if w.turns.mayBeTransient(e, f, v) {
+			l.queue.Return([]*entry{e})
+			w.turns.pause(l, e, v)
+			continue
+		}
+		letter := c.failedLetter(i, v)
 		w.keys.noteFailure(&letter)
 		e.LongestPause = w.keys.longestPause(l, e)
 		switch l.queue.Failed(e, facts) {
 		case schedule.Updated:
 			letter.Parked = true
 			letter.Strikes = e.Strikes
-			changes.refused = append(changes.refused, letter)
+			w.replace(c.letters[i], letter)
 		case schedule.Final:
-			changes.refused = append(changes.refused, letter)
+			w.replace(c.letters[i], letter)
 			// Once its key has moved on, only an operator may send it again.
 			keyMovesOn := w.index.letters[e.Key].key != 0 && l.stream.Rule.Patience == order.UntilFinal
 			if !keyMovesOn {
 				changes.givenUp = append(changes.givenUp, letter)
 			}
 		}
+		w.turns.pause(l, e, v)
 		w.index.evict(l, e)
 	}
 }

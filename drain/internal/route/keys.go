@@ -2,9 +2,11 @@ package route
 
 import (
 	"hash/maphash"
+	"strings"
 
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -32,6 +34,11 @@ func (k *Keys) Text(stored *record.Record, shard int) string {
 		return ""
 	}
 	return field.TextOf(value)
+}
+
+// Name is like Text for the status: at most 256 bytes, without control characters.
+func (k *Keys) Name(stored *record.Record, shard int) string {
+	return strings.Clone(sinks.CleanReason(k.Text(stored, shard)))
 }
 
 // IDOf returns the key of a record of that stream.

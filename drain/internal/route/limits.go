@@ -7,6 +7,9 @@ import (
 	"github.com/weir-agent/weir/internal/order"
 )
 
+// hangingKeys is how many order keys may begin to hang at once before that is taken for an outage.
+const hangingKeys = 16
+
 // Limits returns the limits for the sink's pace.
 func (r *Router) Limits(waits pace.Waits, sinkTimeout time.Duration) pace.Limits {
 	l := pace.Limits{
@@ -15,6 +18,9 @@ func (r *Router) Limits(waits pace.Waits, sinkTimeout time.Duration) pace.Limits
 		Waits:            waits,
 		Rates:            r.Rates,
 		Timeout:          sinkTimeout / 2, // the sinks' own default
+	}
+	if r.Plan.Keyed() {
+		l.Overdue = hangingKeys
 	}
 	switch r.Plan.Concurrency {
 	case order.Adaptive:

@@ -31,11 +31,12 @@ type Entry[K any] struct {
 	// LongestPause, unless it is 0, limits the time until the next attempt, because other records wait for this one.
 	LongestPause time.Duration
 
-	due      time.Time
-	added    uint64 // orders the entries that are due at the same time
-	index    int    // in Queue.byDue, or -1
-	untested bool   // it is in Queue.untested
-	tries    int    // since it was last put off
+	due       time.Time
+	notBefore time.Time // see Postpone
+	added     uint64    // orders the entries that are due at the same time
+	index     int       // in Queue.byDue, or -1
+	untested  bool      // it is in Queue.untested
+	tries     int       // since it was last put off
 }
 
 // Waiting reports whether e waits for its turn in a queue, outside the order of AddInOrder.
@@ -65,6 +66,27 @@ type Queue[K any] struct {
 func (q *Queue[K]) Add(e *Entry[K]) {
 	q.number(e)
 	heap.Push(&q.byDue, e)
+}
+
+// AddAt adds a record that comes after those which are due by that time.
+func (q *Queue[K]) AddAt(e *Entry[K], due time.Time) {
+	e.due = due
+	q.Add(e)
+}
+
+// Postpone keeps a Waiting record from being due before a time. Only Requeue and Hurry end that.
+func (q *Queue[K]) Postpone(e *Entry[K], till time.Time) {
+	if e.Waiting() {
+		e.notBefore = till
+		e.due = later(e.due, till)
+		heap.Fix(&q.byDue, e.index)
+	}
+}
+
+// MoveBack puts a taken record after the others that will be due at the same time. It must not be one of AddInOrder.
+func (q *Queue[K]) MoveBack(e *Entry[K]) {
+	q.added++
+	e.added = q.added
 }
 
 // AddTaken adds a record as if Take had returned it.
@@ -121,12 +143,14 @@ func (q *Queue[K]) InOrder() bool { return len(q.fifo.entries) > 0 }
 // Requeue makes an entry of q due at once.
 func (q *Queue[K]) Requeue(e *Entry[K]) {
 	q.changeReason(e, Requeued)
+	e.notBefore = time.Time{}
 	q.bringForward(e, time.Time{})
 }
 
 // Hurry makes every entry due by now. Those that are due already stay ahead.
 func (q *Queue[K]) Hurry(now time.Time) {
 	for _, e := range q.byDue {
+		e.notBefore = time.Time{}
 		if e.due.After(now) {
 			e.due = now
 		}
@@ -219,6 +243,7 @@ func (q *Queue[K]) AcceptedElsewhere(w Success) bool {
 }
 
 func (q *Queue[K]) bringForward(e *Entry[K], due time.Time) {
+	due = later(due, e.notBefore)
 	if e.index >= 0 && due.Before(e.due) {
 		e.due = due
 		heap.Fix(&q.byDue, e.index)

@@ -32,6 +32,9 @@ func (l *Loop) Call(permit *pace.Permit, b sinks.Batch, rule order.Rule, finish 
 		l.Post(func() { l.checkProgress(c) })
 	})
 	l.calls[c] = true
+	if rule.Keyed() {
+		l.sender.Pacer.sending(permit, b.Records[0].Appended)
+	}
 	l.worker.Reporter.CallStarted()
 	l.wg.Go(func() {
 		ofCall.Wait()

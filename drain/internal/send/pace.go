@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/internal/order"
 )
 
 // These methods are the parts of pace.Pace that the workers may use. Each takes the lock.
@@ -91,6 +92,49 @@ func (p *Pacer) DoubtSize() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pace.DoubtSize()
+}
+
+// KeyOpensAt is pace.Pace.KeyOpensAt.
+func (p *Pacer) KeyOpensAt(lane pace.Lane) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.KeyOpensAt(lane)
+}
+
+// KeysWithQuota is pace.Pace.KeysWithQuota.
+func (p *Pacer) KeysWithQuota(stream int, keys []order.ID) []order.ID {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.KeysWithQuota(stream, keys)
+}
+
+// IsStraggler is pace.Pace.IsStraggler.
+func (p *Pacer) IsStraggler(t *pace.Permit, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.IsStraggler(t, now)
+}
+
+// MostCalls is pace.Pace.MostCalls.
+func (p *Pacer) MostCalls() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.MostCalls()
+}
+
+// HasRoom reports whether pace.Pace.Ask would allow a delivery. It does not take the turn.
+func (p *Pacer) HasRoom(lane pace.Lane, now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	_, ok := p.pace.Ask(lane, pace.Delivery, now)
+	return ok
+}
+
+// sending is pace.Pace.Sending.
+func (p *Pacer) sending(t *pace.Permit, appended time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pace.Sending(t, appended)
 }
 
 // reserveRequest is pace.Pace.ReserveRequest.

@@ -27,14 +27,15 @@ type waiter struct {
 
 // start returns a permit if w may call the sink now. Otherwise it returns when to ask again, or the zero
 // time if w will be woken.
-func (p *Pacer) start(w wait.Waker, lane pace.Lane, kind pace.Kind, size pace.Size, requests int, now time.Time,
+func (p *Pacer) start(w wait.Waker, call pace.Lane, kind pace.Kind, size pace.Size, requests int, now time.Time,
 ) (*pace.Permit, time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	again, ok := p.pace.Ask(lane, kind, now)
+	lane := call.ForKey(0) // a lane has one turn for all its keys
+	again, ok := p.pace.Ask(call, kind, now)
 	if ok && !p.yieldLocked(w, lane, now) {
 		p.removeLocked(w, func(v waiter) bool { return v.lane == lane })
-		return p.pace.Start(lane, kind, size, requests, now), time.Time{}
+		return p.pace.Start(call, kind, size, requests, now), time.Time{}
 	}
 	i := slices.IndexFunc(p.waiting, func(v waiter) bool { return v.worker == w && v.lane == lane })
 	if i < 0 {
@@ -58,6 +59,13 @@ func (p *Pacer) yieldLocked(w wait.Waker, lane pace.Lane, now time.Time) bool {
 		}
 	}
 	return false
+}
+
+// IsContended reports whether a worker other than w waits for a permit of a stream.
+func (p *Pacer) IsContended(w wait.Waker, stream int) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.waiting, func(v waiter) bool { return v.worker != w && v.lane.Stream == stream })
 }
 
 // sleep gives up the turns that w has not asked for again. A worker calls it before it waits for an event.

@@ -24,6 +24,8 @@ type Next struct {
 	Commands <-chan func()
 	// Interrupts has events that also stop the loop, and cancel its calls at once. A loop takes none while it stops.
 	Interrupts <-chan func()
+	// Busy makes a stop wait as it does for a call in flight.
+	Busy bool
 	// Done ends the loop without waiting for anything.
 	Done bool
 }
@@ -34,7 +36,7 @@ func (l *Loop) Run(task Task) {
 		now := time.Now()
 		var next Next
 		task.locked(func() { next = task.Step(now) })
-		if l.continueStop(now) || next.Done {
+		if l.continueStop(next.Busy, now) || next.Done {
 			return
 		}
 		event := l.await(next)

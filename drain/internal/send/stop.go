@@ -25,7 +25,7 @@ func (l *Loop) thenStop(interrupt func()) (event func()) {
 }
 
 // continueStop takes the step of a stop that is due, and reports whether the stop is complete.
-func (l *Loop) continueStop(now time.Time) bool {
+func (l *Loop) continueStop(busy bool, now time.Time) bool {
 	if !l.stopping.Load() {
 		return false
 	}
@@ -33,7 +33,7 @@ func (l *Loop) continueStop(now time.Time) bool {
 		l.cancel()
 		l.cancelAt = time.Time{}
 	}
-	allReturned := l.Status().Quiet() && l.abandoned == 0
+	allReturned := l.Status().Quiet() && l.abandoned == 0 && !busy
 	return allReturned || !now.Before(l.exitAt)
 }
 

@@ -57,3 +57,15 @@ func (b *Batch) sortByStream(router *route.Router) {
 		add(b.Pick(indexes[of]), of)
 	}
 }
+
+// WithoutKey counts the records that should have an order key, and have none that can be read.
+func (b *Batch) WithoutKey() (n uint64) {
+	for _, part := range b.Parts {
+		for _, key := range part.Keys {
+			if key == 0 {
+				n++
+			}
+		}
+	}
+	return n
+}

@@ -84,6 +84,26 @@ func (l List) Without(set tally.Ranges) List {
 	return l.Filter(func(i int) bool { return !set.Has(l.Spans[i].From) })
 }
 
+// Merge returns the records of both lists, which have none in common.
+func (l List) Merge(m List) List {
+	if m.Len() == 0 {
+		return l
+	}
+	both := List{Shard: m.Shard}
+	for l.Len() > 0 || m.Len() > 0 {
+		if l.Len() == 0 || m.Len() > 0 && m.Start().Before(l.Start()) {
+			l, m = m, l
+		}
+		both.Records = append(both.Records, l.Records[0])
+		both.Spans = append(both.Spans, l.Spans[0])
+		if l.Keys != nil {
+			both.Keys = append(both.Keys, l.Keys[0])
+		}
+		l = l.Slice(1, l.Len())
+	}
+	return both
+}
+
 // Start returns the position of the first record. There must be one.
 func (l List) Start() wab.Position { return l.Spans[0].From }
 

@@ -91,6 +91,11 @@ func (l *Log) Redelivered(letters []record.Record, remove func() error) error {
 	return l.shard.Redelivered(letters, remove)
 }
 
+// GivenUp is like Redelivered for letters that have expired or are discarded.
+func (l *Log) GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error {
+	return l.shard.GivenUp(kind, letters, remove)
+}
+
 // Layout returns the committed records. It does no I/O.
 func (l *Log) Layout() (all Layout) {
 	end := l.shard.Stats().Committed

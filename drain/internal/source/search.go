@@ -8,6 +8,7 @@ import (
 // One search reads at most this much.
 const (
 	searchRecords = 1024
+	scanRecords   = 32 << 10
 	searchBytes   = 16 << 20
 )
 
@@ -17,9 +18,18 @@ type Filter func(r *record.Record, at wab.Position) bool
 // Search calls visit for the first records in r, until it returns false. It returns how far it came. It may
 // be called while the Batcher runs.
 func (l *Log) Search(r wab.Range, visit func(one List) bool) (end wab.Position, err error) {
+	return l.search(r, searchRecords, visit)
+}
+
+// Scan is like Search, and goes further. Each call must first pass the start of its segment.
+func (l *Log) Scan(r wab.Range, visit func(one List) bool) (end wab.Position, err error) {
+	return l.search(r, scanRecords, visit)
+}
+
+func (l *Log) search(r wab.Range, most int, visit func(one List) bool) (end wab.Position, err error) {
 	reader := l.reader(r.From)
 	defer reader.Close() // read-only
-	for records, bytes := 0, 0; records < searchRecords && bytes < searchBytes; records++ {
+	for records, bytes := 0, 0; records < most && bytes < searchBytes; records++ {
 		one, err := reader.Next(nil, 1, searchBytes, r.To)
 		if len(one) == 0 {
 			return reader.Position(), err

@@ -37,6 +37,8 @@ type counting interface {
 	Settle(pos wab.Position, marks []wab.Position, finished []wab.Range, outcomes []tally.Outcome)
 	// Redelivered counts accepted letters of any shard, and calls remove to take them out of the store.
 	Redelivered(letters []record.Record, remove func() error) error
+	// GivenUp is like Redelivered for letters that have expired or are discarded.
+	GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error
 }
 
 // rerouting belongs to a cursor that may have gone back for the records of another source.
@@ -93,6 +95,10 @@ func (n noCounting) Settle(pos wab.Position, marks []wab.Position, finished []wa
 }
 
 func (noCounting) Redelivered(_ []record.Record, remove func() error) error { return remove() }
+
+func (noCounting) GivenUp(_ tally.Kind, _ []record.Coordinate, remove func() error) error {
+	return remove()
+}
 
 type noRerouting struct{}
 

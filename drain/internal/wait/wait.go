@@ -43,3 +43,11 @@ func Earliest(times ...time.Time) (at time.Time) {
 	}
 	return at
 }
+
+// Latest returns the later of two times.
+func Latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -3,6 +3,7 @@ package window
 import (
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/wab"
 )
@@ -15,7 +16,10 @@ const (
 )
 
 // MemoryOf returns about how many bytes the records take.
-func MemoryOf(records source.List) int { return records.Size().Bytes + records.Len()*recordOverhead }
+func MemoryOf(records source.List) int { return MemoryOfSize(records.Size()) }
+
+// MemoryOfSize is like MemoryOf for records of that size.
+func MemoryOfSize(size pace.Size) int { return size.Bytes + size.Records*recordOverhead }
 
 // Batch is a pending batch: one that the cursor has not passed. Its records are in sub-batches, which count as
 // references. The zero value is for records that belong to no batch of the Tracker.

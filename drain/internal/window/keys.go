@@ -5,6 +5,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/source"
@@ -28,6 +29,7 @@ type Keys struct {
 type queued struct {
 	blocked *blockedRecord // nil while a sub-batch has it
 	memory  int            // its share of the memory of Keys.batch
+	since   int64          // when it was read, in Unix nanoseconds
 }
 
 type blockedRecord struct {
@@ -61,6 +63,15 @@ func (k *Keys) IsFirst(key order.ID, span wab.Range) bool {
 	return k.queues.Of(key)[0].At == positionOf(span)
 }
 
+// First returns the position of the first record of a key that the window has.
+func (k *Keys) First(key order.ID) wab.Position { return wab.Position(k.queues.Of(key)[0].At) }
+
+// IsStuck reports whether Stuck has a key.
+func (k *Keys) IsStuck(key order.ID) bool {
+	_, stuck := k.stuck[key]
+	return stuck
+}
+
 // Stuck iterates over the keys whose first record in the window is blocked, because it follows a letter in the store.
 func (k *Keys) Stuck(turns turn.Scheduler) iter.Seq2[order.ID, route.Stream] {
 	return turn.Sorted(turns, maps.All(k.stuck), k.queues.Compare)
@@ -70,13 +81,13 @@ func (k *Keys) Stuck(turns turn.Scheduler) iter.Seq2[order.ID, route.Stream] {
 func (k *Keys) StuckKeys() int { return len(k.stuck) }
 
 // Track adds records to the queues of their keys. It returns those that were not there already.
-func (k *Keys) Track(records source.List) source.List {
+func (k *Keys) Track(records source.List, now time.Time) source.List {
 	if records.Keys == nil {
 		return records
 	}
 	isNew := make([]bool, records.Len())
 	for i, key := range records.Keys {
-		isNew[i] = key == 0 || k.queues.Add(key, positionOf(records.Spans[i]), queued{})
+		isNew[i] = key == 0 || k.queues.Add(key, positionOf(records.Spans[i]), queued{since: now.UnixNano()})
 	}
 	return records.Filter(func(i int) bool { return isNew[i] })
 }
@@ -115,16 +126,33 @@ func (k *Keys) block(r blockedRecord, of route.Stream) {
 	if tracked == nil { // a probe has delivered it
 		return
 	}
-	if tracked.memory == 0 {
-		r.record.Payload = bytes.Clone(r.record.Payload) // it would otherwise pin the payloads of its batch
-		tracked.memory = len(r.record.Payload) + recordOverhead
-		k.batch.Charge(tracked.memory)
-	}
+	k.charge(tracked, &r.record)
 	tracked.blocked = &r
 	k.blocked++
 	if k.IsFirst(r.key, r.span) {
 		k.stuck[r.key] = of
 	}
+}
+
+// charge makes a record part of Batch, unless it is already.
+func (k *Keys) charge(tracked *queued, r *record.Record) {
+	if tracked.memory > 0 {
+		return
+	}
+	r.Payload = bytes.Clone(r.Payload) // it would otherwise pin the payloads of its batch
+	tracked.memory = len(r.Payload) + recordOverhead
+	k.batch.Charge(tracked.memory)
+}
+
+// Detach returns copies that belong to Batch. Each record must have a key.
+func (k *Keys) Detach(records source.List) source.List {
+	records.Records = slices.Clone(records.Records)
+	for i, key := range records.Keys {
+		if tracked := k.queues.Find(key, positionOf(records.Spans[i])); tracked != nil {
+			k.charge(tracked, &records.Records[i])
+		}
+	}
+	return records
 }
 
 // Ack takes records out of their queues. It returns the keys whose first record is now a blocked one, for Unblock.
@@ -150,60 +178,26 @@ func (k *Keys) Ack(records source.List) (next []order.ID) {
 	return slices.Compact(next)
 }
 
-// Unblock returns up to each records of every key, whose first record must be blocked. A key that is inStore gives
-// none, and is stuck.
-func (k *Keys) Unblock(keys []order.ID, each int, of route.Stream, inStore map[order.ID]bool) source.List {
+// Unblock returns the first record of every key, which must be blocked. A key that is inStore gives none, and is stuck.
+func (k *Keys) Unblock(keys []order.ID, of route.Stream, inStore map[order.ID]bool) source.List {
 	var taken []*blockedRecord
 	for _, key := range keys {
 		if inStore[key] {
 			k.stuck[key] = of
 		} else {
-			taken = append(taken, k.take(key, each)...)
+			taken = append(taken, k.take(&k.queues.Of(key)[0].Value))
 		}
 	}
 	return k.listOf(taken)
 }
 
-// Spill returns up to limit blocked records of stuck keys, key by key, for the dead-letter store. It ends with the
-// first record that does not fit.
-func (k *Keys) Spill(keys []order.ID, limit int, fits func(*record.Record) bool) source.List {
-	var taken []*blockedRecord
-	for _, key := range keys {
-		leading := k.leading(key, limit-len(taken))
-		n := 0
-		for n < len(leading) && fits(&leading[n].record) {
-			n++
-		}
-		if n > 0 {
-			taken = append(taken, k.take(key, n)...)
-		}
-		if n == 0 || n < len(leading) {
-			break
-		}
-	}
-	return k.listOf(taken)
-}
-
-// leading returns up to n blocked records from the start of a key's queue.
-func (k *Keys) leading(key order.ID, n int) (records []*blockedRecord) {
-	for _, e := range k.queues.Of(key) {
-		if e.Value.blocked == nil || len(records) == n {
-			break
-		}
-		records = append(records, e.Value.blocked)
-	}
-	return records
-}
-
-// take is like leading, and the records are no longer blocked.
-func (k *Keys) take(key order.ID, n int) []*blockedRecord {
-	records := k.leading(key, n)
-	for i := range records {
-		k.queues.Of(key)[i].Value.blocked = nil
-	}
-	k.blocked -= len(records)
-	delete(k.stuck, key)
-	return records
+// take unblocks a record that follows no blocked one.
+func (k *Keys) take(q *queued) *blockedRecord {
+	r := q.blocked
+	q.blocked = nil
+	k.blocked--
+	delete(k.stuck, r.key)
+	return r
 }
 
 // listOf puts records in the order of the log.

@@ -1,6 +1,7 @@
 package window
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -50,6 +51,21 @@ func (t *Tracker) Holes() int { return len(t.acked) }
 
 // HolesBefore is like Holes for the ranges before a position.
 func (t *Tracker) HolesBefore(at wab.Position) int { return len(t.acked) - len(t.acked.After(at)) }
+
+// Horizon returns the position before which there are fewer than MaxHoles acknowledged ranges.
+func (t *Tracker) Horizon() wab.Position {
+	if len(t.acked) < MaxHoles {
+		return wab.Position{Segment: math.MaxUint64}
+	}
+	return t.acked[MaxHoles-1].To
+}
+
+// touchesAcked reports whether acknowledging a span would add no range.
+func (t *Tracker) touchesAcked(span wab.Range) bool {
+	before := t.HolesBefore(span.From)
+	follows := span.From == t.cursor || before > 0 && t.acked[before-1].To == span.From
+	return follows || before < len(t.acked) && t.acked[before].From == span.To
+}
 
 // Batches returns the number of pending batches.
 func (t *Tracker) Batches() int { return len(t.batches) }

@@ -5,11 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/endpoint"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
@@ -22,7 +27,7 @@ func newMemory(out io.Writer) *cobra.Command {
 	var svg string
 	cmd := &cobra.Command{
 		Use:   "memory",
-		Short: "Measure resident memory when idle, and its peak at fixed rates",
+		Short: "Measure resident memory when idle, and its peak at fixed rates and in an outage",
 	}
 	c.flags(cmd)
 	cmd.Flags().Float64SliceVar(&rates, "rates", []float64{0, 1000, 100_000, 500_000}, "records per second; 0 is idle")
@@ -35,6 +40,7 @@ func newMemory(out io.Writer) *cobra.Command {
 				func(ctx context.Context, dir string) (report.Sample, error) { return c.memory(ctx, dir, rate) },
 			})
 		}
+		cases = append(cases, benchCase{"resident MiB: six sinks down, records of 15 MiB", c.outageMemory})
 		rep, err := c.runAll(cmd.Context(), "memory", cases)
 		if err != nil {
 			return err
@@ -59,6 +65,49 @@ func (c *common) memory(ctx context.Context, dir string, rate float64) (report.S
 		sample.PeakRSS = idle.RSS
 	}
 	return sample, errors.Join(err, d.Stop())
+}
+
+// outageMemory returns the higher peak of two runs: one that stores the records, and one after a SIGKILL.
+func (c *common) outageMemory(ctx context.Context, dir string) (worst report.Sample, err error) {
+	down, err := endpoint.Start(func(http.Header, []byte) int { return http.StatusBadGateway })
+	if err != nil {
+		return worst, err
+	}
+	defer down.Close()
+	var text []byte
+	for n := range 6 {
+		text = fmt.Appendf(text, "[[sink]]\nname = \"s%d\"\ntype = \"http\"\n", n)
+		text = fmt.Appendf(text, "[sink.http]\nurl = %q\nformat = \"ndjson\"\n", down.URL)
+	}
+	config := filepath.Join(dir, "weir.toml")
+	if err := os.WriteFile(config, text, 0o600); err != nil {
+		return worst, err
+	}
+	large := fmt.Appendf(nil, "%q", strings.Repeat("x", 15<<20))
+	for _, records := range []int{8, 0} {
+		d, err := proc.Start(ctx, c.weir, filepath.Join(dir, "data"), "--config", config)
+		if err != nil {
+			return worst, err
+		}
+		sample, err := withUsage(d.PID(), func() (load.Result, error) {
+			client := weir.New(weir.Options{Path: d.Socket})
+			defer client.Close()
+			for range records {
+				if err := client.Push(ctx, weir.Durable, large); err != nil {
+					return load.Result{}, err
+				}
+			}
+			return c.atRate(ctx, d.Socket, 0)
+		})
+		d.End(os.Kill)
+		if err != nil {
+			return worst, err
+		}
+		if sample.PeakRSS > worst.PeakRSS {
+			worst = sample
+		}
+	}
+	return worst, nil
 }
 
 // atRate sends Durable records on four connections at a fixed rate. If the rate is 0, it only waits.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +21,7 @@ type orderBench struct {
 	out                          io.Writer
 	weir                         string
 	records, waiting, uniqueKeys int
-	duration                     time.Duration
+	duration, skewedFor          time.Duration
 }
 
 const orderLatency = 50 * time.Millisecond
@@ -29,16 +30,18 @@ func newOrder(out io.Writer) *cobra.Command {
 	b := orderBench{out: out}
 	cmd := &cobra.Command{
 		Use: "order", Short: "Compare delivery with drain.order_key to unordered delivery",
-		Long: "The cases are: 1000 keys in turn, 1000 keys at random, a stuck key, unique keys, and unique keys " +
-			"without delay. The endpoint takes 50 ms, except in the last.",
+		Long: "The cases are: 1000 keys in turn, 1000 keys at random, a stuck key, eight hanging keys, an import " +
+			"of 200 B, an import of 2 kB, Zipf keys, unique keys, unique keys without delay, and a recovered key. " +
+			"The endpoint takes 50 ms, except in the last two.",
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&b.weir, "weir", "bin/weir", "binary to benchmark")
 	flags.StringVar(&b.dir, "dir", "", "directory for the data (default: current directory)")
 	flags.IntVar(&b.records, "records", 100_000, "backlog for the cases with 1000 keys")
-	flags.IntVar(&b.waiting, "waiting", 100_000, "records that wait for the stuck key")
+	flags.IntVar(&b.waiting, "waiting", 100_000, "records of the keys that are stuck, hang or import")
 	flags.IntVar(&b.uniqueKeys, "unique-keys", 1_000_000, "backlog for the cases with unique keys")
-	flags.DurationVar(&b.duration, "duration", 10*time.Second, "time for which the key is stuck")
+	flags.DurationVar(&b.duration, "duration", 10*time.Second, "time for which other keys are measured beside those")
+	flags.DurationVar(&b.skewedFor, "zipf-duration", 0, "time for the case Zipf keys (default: 60 times --duration)")
 	only := flags.String("only", "", "regular expression: run only the cases whose names match")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if min(b.records, b.waiting, b.uniqueKeys) <= 0 || b.duration <= 0 {
@@ -53,9 +56,14 @@ func newOrder(out io.Writer) *cobra.Command {
 		return errors.Join(
 			b.compare(ctx, "1000 keys in turn", b.records, orderLatency, func(i int) int { return i % 1000 }),
 			b.compare(ctx, "1000 keys at random", b.records, orderLatency, atRandom),
-			b.stuck(ctx, "a stuck key"),
+			b.beside(ctx, "a stuck key", orderkeys.Flood{Keys: 1, Fails: true}),
+			b.beside(ctx, "eight hanging keys", orderkeys.Flood{Keys: 8, Hangs: true}),
+			b.beside(ctx, "an import of 200 B", orderkeys.Flood{Keys: 1, Bytes: 200}),
+			b.beside(ctx, "an import of 2 kB", orderkeys.Flood{Keys: 1, Bytes: 2000}),
+			b.skewed(ctx, "Zipf keys"),
 			b.compare(ctx, "unique keys", b.uniqueKeys, orderLatency, unique),
 			b.compare(ctx, "unique keys without delay", b.uniqueKeys, 0, unique),
+			b.recovered(ctx, "a recovered key"),
 		)
 	}
 	return cmd
@@ -86,7 +94,23 @@ func (b *orderBench) compare(ctx context.Context, name string, n int, latency ti
 	return err
 }
 
-func (b *orderBench) stuck(ctx context.Context, name string) error {
+func (b *orderBench) beside(ctx context.Context, name string, flood orderkeys.Flood) error {
+	flood.Events = flood.Keys + b.waiting
+	detail := fmt.Sprintf(" with %d waiting records", b.waiting)
+	return b.others(name, detail, func(s orderkeys.Setup, dir string) (orderkeys.Others, error) {
+		return s.Beside(ctx, dir, flood, b.duration)
+	})
+}
+
+func (b *orderBench) skewed(ctx context.Context, name string) error {
+	duration := cmp.Or(b.skewedFor, 60*b.duration)
+	return b.others(name, fmt.Sprint(" for ", duration), func(s orderkeys.Setup, dir string) (orderkeys.Others, error) {
+		return s.Skewed(ctx, dir, duration)
+	})
+}
+
+// others prints the latency of the keys with which nothing is wrong.
+func (b *orderBench) others(name, detail string, run func(orderkeys.Setup, string) (orderkeys.Others, error)) error {
 	if !b.wants(name) {
 		return nil
 	}
@@ -95,11 +119,38 @@ func (b *orderBench) stuck(ctx context.Context, name string) error {
 		return err
 	}
 	defer remove()
-	others, err := orderkeys.Setup{Weir: b.weir, Keyed: true, Latency: orderLatency}.Stuck(ctx, dir, b.waiting, b.duration)
+	o, err := run(orderkeys.Setup{Weir: b.weir, Keyed: true, Latency: orderLatency}, dir)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(b.out, "%s with %d waiting records: other keys take up to %v (99%%), and at most %v\n", name,
-		b.waiting, others.P99.Round(time.Millisecond), others.Longest.Round(time.Millisecond))
+	_, err = fmt.Fprintf(b.out, "%s: other keys take up to %v (99%%), and at most %v; %d missing; %d MiB\n", name+detail,
+		o.P99.Round(time.Millisecond), o.Longest.Round(time.Millisecond), o.Missing, o.PeakRSS>>20)
+	return err
+}
+
+// recovered compares one key's rate from the dead-letter queue with its rate from the log.
+func (b *orderBench) recovered(ctx context.Context, name string) error {
+	if !b.wants(name) {
+		return nil
+	}
+	var dirs [2]string
+	for i := range dirs {
+		dir, remove, err := b.workDir()
+		if err != nil {
+			return err
+		}
+		defer remove()
+		dirs[i] = dir
+	}
+	setup, n := orderkeys.Setup{Weir: b.weir, Keyed: true}, min(b.waiting, 30_000) // more would be spilled
+	fromLog, err := setup.Drain(ctx, dirs[0], n, func(int) int { return 1 })
+	if err != nil {
+		return err
+	}
+	rate, err := setup.Recovered(ctx, dirs[1], n)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintf(b.out, "%s: %.0f records/s, %.2f of its rate from the log\n", name, rate, rate/fromLog.PerSecond)
 	return err
 }

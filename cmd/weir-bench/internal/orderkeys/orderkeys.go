@@ -1,5 +1,5 @@
-// Package orderkeys measures what drain.order_key costs: throughput, memory, and the latency of other keys while one
-// is stuck. The daemon has default settings otherwise, and so sends one request for each event.
+// Package orderkeys measures what drain.order_key costs: throughput, memory, and the latency of other keys while some
+// are stuck or busy. The daemon has default settings otherwise, and so sends one request for each event.
 package orderkeys
 
 import (
@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
@@ -28,17 +29,21 @@ type Setup struct {
 
 // event is a record. Step counts the events of one order from 1.
 type event struct {
-	Order  int   `json:"order"`
-	Step   int   `json:"step"`
-	Pushed int64 `json:"pushed,omitempty"` // in Unix nanoseconds, if its latency is measured
-	Fails  bool  `json:"fails,omitempty"`
+	Order  int    `json:"order"`
+	Step   int    `json:"step"`
+	Pushed int64  `json:"pushed,omitempty"` // in Unix nanoseconds, if its latency is measured
+	Fails  bool   `json:"fails,omitempty"`
+	Hangs  bool   `json:"hangs,omitempty"`
+	Text   string `json:"text,omitempty"`
 }
 
 // run is one measurement.
 type run struct {
-	latency time.Duration
-	daemon  *proc.Daemon
-	client  *weir.Client
+	latency  time.Duration
+	daemon   *proc.Daemon
+	client   *weir.Client
+	ended    chan struct{} // ends the requests that hang
+	repaired atomic.Bool   // events no longer fail
 
 	mu         sync.Mutex
 	lastStep   map[int]int
@@ -49,12 +54,13 @@ type run struct {
 
 // with starts the programs in the empty directory dir, and calls measure.
 func (s Setup) with(ctx context.Context, dir string, measure func(*run) error) error {
-	r := &run{latency: s.Latency, lastStep: map[int]int{}}
+	r := &run{latency: s.Latency, lastStep: map[int]int{}, ended: make(chan struct{})}
 	server, err := endpoint.Start(r.receive)
 	if err != nil {
 		return err
 	}
 	defer server.Close()
+	defer close(r.ended)
 	text := fmt.Sprintf("[sink]\ntype = \"http\"\n[sink.http]\nurl = %q\n", server.URL)
 	if s.Keyed {
 		text += "[drain]\norder_key = \"{.order}\"\n"
@@ -79,7 +85,10 @@ func (r *run) receive(_ http.Header, body []byte) int {
 		return http.StatusBadRequest
 	}
 	time.Sleep(r.latency)
-	if e.Fails {
+	if e.Hangs {
+		<-r.ended
+	}
+	if e.Hangs || e.Fails && !r.repaired.Load() {
 		return http.StatusInternalServerError
 	}
 	r.mu.Lock()
@@ -171,48 +180,4 @@ func (s Setup) Drain(ctx context.Context, dir string, n int, orderOf func(i int)
 		return err
 	})
 	return b, err
-}
-
-// Others describes the events of other keys while one is stuck.
-type Others struct {
-	P99, Longest time.Duration
-}
-
-// Stuck measures the latency of 200 events a second for other keys. After a second, one key gets an event that always
-// fails, and then, as fast as they can be pushed, that many events that wait for it.
-func (s Setup) Stuck(ctx context.Context, dir string, waiting int, duration time.Duration) (o Others, err error) {
-	const perSecond, stuckOrder = 200, -1
-	err = s.with(ctx, dir, func(r *run) error {
-		flood := make(chan error, 1)
-		timer := time.AfterFunc(time.Second, func() {
-			step := 0
-			flood <- r.push(ctx, 1+waiting, func() event {
-				step++
-				return event{Order: stuckOrder, Step: step, Fails: step == 1}
-			})
-		})
-		defer timer.Stop()
-		others := int((time.Second + duration).Seconds() * perSecond)
-		began := time.Now()
-		for i := range others {
-			due := began.Add(time.Duration(i) * time.Second / perSecond)
-			time.Sleep(time.Until(due))
-			err := r.push(ctx, 1, func() event { return event{Order: i % 1000, Step: 1 + i/1000, Pushed: due.UnixNano()} })
-			if err != nil {
-				return err
-			}
-		}
-		if err := errors.Join(<-flood, r.await(ctx, others)); err != nil {
-			return err
-		}
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.lastStep[stuckOrder] > 0 {
-			return errors.New("order: an event has overtaken the one that fails")
-		}
-		slices.Sort(r.latencies)
-		o = Others{P99: r.latencies[len(r.latencies)*99/100], Longest: slices.Max(r.latencies)}
-		return nil
-	})
-	return o, err
 }

@@ -3,7 +3,7 @@
 // A record that a sink takes is in one of three places, and each place has one owner:
 //
 //	in the log, not finished    the log and the sink's cursor count it as waiting
-//	in the dead-letter store    the store counts it as parked or dead
+//	in the dead-letter store    the store counts it as parked or dead, or as waiting if a busy key has spilled it
 //	finished                    the tally counts it as passed or given up, in one step with the cursor
 //
 // A record counts as delivered only when the endpoint accepts it. One that was passed, and is neither delivered nor

@@ -38,6 +38,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
 	letters := a.observeLettersLocked()
 	b := admin.Balance{Since: time.Unix(int64(first.Since), 0), Parked: letters.Parked + letters.Requeued}
 	b.Dead = letters.Letters - b.Parked
+	b.Parked -= letters.Backlog.Letters
 	b.Estimated = len(unreadable) > 0 || len(a.opts.Codec.Missing()) > 0
 	losses := Losses{
 		LetterDamages: first.Store.Damages - first.Store.AcknowledgedDamages,
@@ -65,7 +66,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
 	inLog := max(b.Waiting, twins) + a.skippedLocked(unreadable)
 	lostInLog := count(tally.Expired) + count(tally.Discarded) + count(tally.OverLimit) + count(tally.Damaged)
 	b.Stored = inLog + lostInLog + count(tally.Passed) + count(tally.Inherited) - count(tally.Moved)
-	b.Waiting = inLog - twins + int64(first.Store.Locked)
+	b.Waiting = inLog - twins + letters.Backlog.Letters + int64(first.Store.Locked)
 	compare(&b)
 	losses.Unknown = max(b.Unknown-int64(first.Store.AcknowledgedUnknown), 0)
 	return b, losses

@@ -122,17 +122,22 @@ func (a *Account) Leaving(kind tally.Kind, letters []record.Coordinate) {
 	for _, s := range a.shards {
 		o := leaving(&s.tally, s.number, kind, letters)
 		s.addLocked(o)
-		waiting := tally.Ranges(o.Ranges).Without(s.finishedLocked())
-		for pos := range s.twins {
-			if waiting.Has(pos) { // from here on it counts apart from its record
-				delete(s.twins, pos)
-				s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
-			}
-		}
+		s.separateTwinsLocked(o.Ranges)
 		s.noteLocked()
 	}
 	a.mu.Unlock()
 	_ = a.Store() // the log reports the failure, and dropping letters may be the way to free space
+}
+
+// separateTwinsLocked counts the twins among letters that leave the store apart from their records.
+func (s *Shard) separateTwinsLocked(letters tally.Ranges) {
+	waiting := letters.Without(s.finishedLocked())
+	for pos := range s.twins {
+		if waiting.Has(pos) {
+			delete(s.twins, pos)
+			s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
+		}
+	}
 }
 
 // positions returns where those of the letters are that come from a shard.

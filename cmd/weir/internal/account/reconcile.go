@@ -90,7 +90,7 @@ func (a *Account) takeBackDelivered(n int64) {
 	}
 }
 
-// takeBackLeaving undoes Leaving for the letters that are still in the queue.
+// takeBackLeaving undoes Leaving and GivenUp for the letters that are still in the queue.
 func (a *Account) takeBackLeaving() {
 	for letter, err := range a.opts.Letters.List() {
 		s, pos := a.place(letter.Segment, letter.Index)
@@ -101,6 +101,10 @@ func (a *Account) takeBackLeaving() {
 		if span.Kind == tally.Dropped || span.Kind == tally.Moved {
 			s.tally.Forget(tally.Ranges{tally.Run(pos, 1)}, span.Kind)
 			s.tally.Total[span.Kind]--
+		}
+		wasGivenUp := span.Kind == tally.Expired || span.Kind == tally.Discarded || span.Kind == tally.OverLimit
+		if wasGivenUp && letter.IsBacklog() {
+			s.takeBackGivenUp(span.Kind, tally.Ranges{tally.Run(pos, 1)})
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"net/http"
 	"slices"
 	"strconv"
@@ -86,6 +87,28 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 	return res
 }
 
+// Failures is like List, without the records that busy order keys have spilled. Those are backlog, unless their sink
+// was removed.
+func (s LetterStore) Failures() iter.Seq2[deadletter.Letter, error] {
+	return func(yield func(deadletter.Letter, error) bool) {
+		for letter, err := range s.List() {
+			isBacklog := letter.IsBacklog() && !s.Removed
+			if !isBacklog && !yield(letter, err) {
+				return
+			}
+		}
+	}
+}
+
+// WithoutBacklog returns the figures of a store without those records.
+func WithoutBacklog(queue deadletter.Stats) deadletter.Stats {
+	queue.Letters -= queue.Backlog.Letters
+	queue.Parked -= queue.Backlog.Letters
+	queue.Bytes -= queue.Backlog.Charged
+	queue.Backlog = deadletter.Backlog{}
+	return queue
+}
+
 // selectLetters returns the ids to change, and counts the parked records in res. It returns chunks, because one
 // slice with a million ids would overshoot the memory limit while it grows.
 func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *LetterResult,
@@ -98,7 +121,7 @@ func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *L
 	if !all {
 		return slices.Collect(slices.Chunk(ids, changeChunk)), nil
 	}
-	for letter, err := range s.List() {
+	for letter, err := range s.Failures() {
 		switch parked := letter.Parked || letter.Requeued; {
 		case err != nil:
 			unreadable = errors.Join(unreadable, err) // those letters are left alone
@@ -236,6 +259,7 @@ func (c *letterCache) get() Letters {
 		now = append(now, s.Stats())
 	}
 	same := slices.EqualFunc(now, c.seen, func(a, b deadletter.Stats) bool {
+		a, b = WithoutBacklog(a), WithoutBacklog(b)
 		return a.Letters == b.Letters && a.Requeued == b.Requeued && a.Parked == b.Parked && a.Bytes == b.Bytes
 	})
 	if !c.read.IsZero() && (same || time.Since(c.read) < letterRefreshInterval) {
@@ -243,7 +267,7 @@ func (c *letterCache) get() Letters {
 	}
 	c.last, c.seen, c.read = Letters{Letters: []Letter{}}, now, time.Now()
 	for i, s := range c.stores {
-		c.last.Records += now[i].Letters
+		c.last.Records += now[i].Letters - now[i].Backlog.Letters
 		c.last.add(s, shownLetters/len(c.stores), shownBytes/len(c.stores), c.owner)
 	}
 	return c.last
@@ -251,7 +275,7 @@ func (c *letterCache) get() Letters {
 
 // add adds the oldest letters of a store.
 func (l *Letters) add(s LetterStore, limit, bytes int, owner bool) {
-	for letter, err := range s.List() {
+	for letter, err := range s.Failures() {
 		if err != nil {
 			l.Error = err.Error()
 			continue

@@ -1,5 +1,10 @@
 package admin
 
+import (
+	"fmt"
+	"strings"
+)
+
 // OrderKeys describes the keys of a sink with drain.order_key.
 type OrderKeys struct {
 	// NeverOvertake is set if a dead letter blocks its key.
@@ -10,6 +15,33 @@ type OrderKeys struct {
 	Waiting int `json:"waiting"`
 	// Worst lists up to 20 stuck keys. Only the admin socket shows it, because keys and reasons can quote records.
 	Worst []StuckKey `json:"worst,omitempty"`
+	// Longest lists up to 20 keys with the longest queues. Only the admin socket shows the keys themselves.
+	Longest []KeyQueue `json:"longest,omitempty"`
+	// WithoutKey counts the records since startup whose key was missing or unreadable. They keep no order.
+	WithoutKey uint64 `json:"without_key"`
+}
+
+// KeyQueue is the undelivered records of a key, as far as weir has read the log.
+type KeyQueue struct {
+	Key        string  `json:"key,omitempty"`
+	Shard      int     `json:"shard"`
+	Records    int     `json:"records"`
+	ID         string  `json:"id"`          // of the first record, for which the others wait
+	AgeSeconds float64 `json:"age_seconds"` // of that record
+	Stuck      bool    `json:"stuck"`       // that record has failed
+}
+
+// Describe returns, for example, `key "a" has 5 records, and waits for 5feceb66ffc8`.
+func (q KeyQueue) Describe() string {
+	key := "one key"
+	if q.Key != "" {
+		key = fmt.Sprintf("key %.64q", q.Key)
+	}
+	text := fmt.Sprintf("%s has %d records, and waits for %.12s", key, q.Records, strings.TrimPrefix(q.ID, "sha256:"))
+	if q.Stuck {
+		text += ", which fails"
+	}
+	return text
 }
 
 // StuckKey is a key whose later records wait.

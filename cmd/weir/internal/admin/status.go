@@ -168,6 +168,8 @@ type SinkShard struct {
 	BacklogBytes     int64    `json:"backlog_bytes"`
 	OldestAgeSeconds float64  `json:"oldest_age_seconds"`
 	Drain            Drain    `json:"drain"`
+	// SpilledRecords is the part of the backlog that busy order keys have moved out of the log.
+	SpilledRecords int64 `json:"spilled_records,omitempty"`
 }
 
 // Sink describes where records are delivered.
@@ -251,6 +253,8 @@ type Drain struct {
 	OtherStreamsWork bool `json:"other_streams_work,omitempty"`
 	// InTheWay is the id of the record that all others wait for, under drain.never_overtake.
 	InTheWay string `json:"in_the_way,omitempty"`
+	// WaitsForStuckKeys is set if nothing is sent because all records follow the failing record of their order key.
+	WaitsForStuckKeys bool `json:"waits_for_stuck_keys,omitempty"`
 	// Deferred is, for the requeued records, how many are parked only because their tenant or signal is refused.
 	Deferred int `json:"deferred_records,omitempty"`
 	// RequestRecords is the size of a request that the endpoint accepted after it refused a larger one.
@@ -437,6 +441,8 @@ type ReloadResult struct {
 	Secrets []string `json:"secrets,omitempty"`
 	// InvalidSecrets has a key and an error for each file that cannot be used.
 	InvalidSecrets []string `json:"invalid_secrets,omitempty"`
+	// Warnings describes what the changes mean for records that wait.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Letter is a dead letter as listed on the page. It omits the payload, which only the daemon's user

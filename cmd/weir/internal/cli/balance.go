@@ -95,6 +95,22 @@ func printBalance(w io.Writer, b *admin.Balance) {
 	}
 }
 
+// printKeyQueues writes a sink's rows about its order keys. keys may be nil.
+func printKeyQueues(w io.Writer, keys *admin.OrderKeys) {
+	const shown = 3
+	if keys == nil {
+		return
+	}
+	label := "key queues"
+	for _, q := range keys.Longest[:min(len(keys.Longest), shown)] {
+		fmt.Fprintf(w, "%s\t%s\n", label, q.Describe())
+		label = ""
+	}
+	if keys.WithoutKey > 0 {
+		fmt.Fprintf(w, "unordered\t%s had no readable order key\n", units.Count(keys.WithoutKey, "record"))
+	}
+}
+
 // isLossOfRecords reports whether a sink has given up whole records.
 func isLossOfRecords(c admin.Condition) bool {
 	return c.Loss && c.Sink != "" && c.Name != "items_discarded"

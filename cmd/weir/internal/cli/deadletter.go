@@ -193,7 +193,7 @@ func newDeadletterList(s streams) *cobra.Command {
 		}
 		var faults error
 		for _, store := range l.stores {
-			for letter, err := range store.List() {
+			for letter, err := range store.Failures() {
 				switch {
 				case err != nil:
 					faults = errors.Join(faults, err)
@@ -289,7 +289,7 @@ func newDeadletterExport(s streams) *cobra.Command {
 		n := 0
 		var err error
 		for _, store := range l.stores {
-			some, failed := l.export(store.Store, out, *form)
+			some, failed := l.export(store, out, *form)
 			n, err = n+some, errors.Join(err, failed)
 		}
 		done()
@@ -300,8 +300,8 @@ func newDeadletterExport(s streams) *cobra.Command {
 }
 
 // export prints each letter of a store as a line of JSON.
-func (l *letters) export(store *deadletter.Store, out io.Writer, form payloadForm) (n int, unreadable error) {
-	for letter, err := range store.List() {
+func (l *letters) export(store admin.LetterStore, out io.Writer, form payloadForm) (n int, unreadable error) {
+	for letter, err := range store.Failures() {
 		if err != nil {
 			unreadable = errors.Join(unreadable, err)
 			continue

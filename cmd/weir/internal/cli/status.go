@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -202,6 +203,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 			fmt.Fprintf(w, "sink\t%s %s\n", s.Type, s.Target)
 		}
 		printBalance(w, &s.Balance)
+		printKeyQueues(w, s.OrderKeys)
 		if s.LastAccepted != nil {
 			fmt.Fprintf(w, "delivered\tlast %s ago\n", units.RoundTime(max(now.Sub(*s.LastAccepted), 0)))
 		}
@@ -437,7 +439,7 @@ func newReload(s streams) *cobra.Command {
 		if len(res.Secrets) > 0 {
 			fmt.Fprintf(s.out, "applied the new secret in: %s\n", strings.Join(res.Secrets, ", "))
 		}
-		for _, problem := range res.InvalidSecrets {
+		for _, problem := range slices.Concat(res.InvalidSecrets, res.Warnings) {
 			fmt.Fprintf(s.err, "warning: %s\n", problem)
 		}
 		if res.Deletes != "" {

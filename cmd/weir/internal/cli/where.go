@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -100,7 +101,7 @@ func findRecords(ctx context.Context, s streams, cfg *config.Config, q locate.Qu
 	}
 	bar := progress(s.err, 1)
 	found, err := locate.Find(ctx, q, locate.Options{
-		Data: dir, Path: cfg.WAB.Dir, Codec: codec, Limit: limit,
+		Data: dir, Path: cfg.WAB.Dir, Codec: codec, Limit: limit, OrderKeys: cfg.OrderKeys(),
 		Progress: func(done, total int64) {
 			bar.ChangeMax64(total)
 			_ = bar.Set64(done) // cosmetic
@@ -109,12 +110,30 @@ func findRecords(ctx context.Context, s streams, cfg *config.Config, q locate.Qu
 	_ = bar.Finish() // cosmetic
 	for _, r := range found.Records {
 		for i := range r.Sinks {
-			if f := &r.Sinks[i]; f.State == locate.Waiting {
+			f := &r.Sinks[i]
+			if f.State == locate.Waiting || f.State == locate.Parked {
+				f.Reason += queueOfKey(&st, r, f.Sink)
+			}
+			if f.State == locate.Waiting {
 				f.Reason += whyWaiting(&st, f.Sink)
 			}
 		}
 	}
 	return found, err
+}
+
+// queueOfKey returns a sentence about the queue of a record's order key, if that is one of the longest.
+func queueOfKey(st *admin.Status, r *locate.Record, sink string) string {
+	i := slices.IndexFunc(st.Sinks, func(s admin.SinkState) bool { return s.Name == sink })
+	if i < 0 || st.Sinks[i].OrderKeys == nil {
+		return ""
+	}
+	for _, q := range st.Sinks[i].OrderKeys.Longest {
+		if r.HasKey(sink, q.Shard, q.Key) && q.ID != r.ID {
+			return ". Its " + q.Describe()
+		}
+	}
+	return ""
 }
 
 // whyWaiting returns the sentences that explain a sink's backlog, if there are any.

@@ -62,6 +62,8 @@ func (s sinkJudge) progress() {
 			"To resume, run: weir drain resume"+s.named("--sink-name"))
 	case health == timely, s.cannotRead() && !s.hasFailed(): // the latter has its own condition
 		s.parked()
+	case s.onlyStuckKeysWait(): // so have those
+		s.parked()
 	case health == late:
 		s.parked()
 		s.behind(worst)
@@ -204,6 +206,9 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 		why = "weir is catching up, and needs about " + units.RoundTime(seconds(left)) + " more"
 	}
 	why = cmp.Or(s.limitHint(), s.orderHint(), why)
+	if busy := s.busyKey(); busy != "" {
+		why = busy + cmp.Or(s.limitHint(), s.orderHint(), "Other keys take turns with it")
+	}
 	if at := worst.LastErrorTime; at != nil && s.Now.Sub(*at) < badAfter {
 		why = lastError(worst.LastError) + why
 	}

@@ -2,6 +2,7 @@ package condition
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
@@ -47,4 +48,30 @@ func (s sinkJudge) requeueCaveat() string {
 		return ""
 	}
 	return "Their order keys have continued, so a requeued record arrives out of order. "
+}
+
+// onlyStuckKeysWait reports whether the endpoint is not failing, and gets nothing because of stuck keys.
+func (s sinkJudge) onlyStuckKeysWait() bool {
+	if keys := s.state.OrderKeys; keys == nil || keys.Stuck == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(s.state.Shards, func(sh admin.SinkShard) bool {
+		explained := sh.Drain.WaitsForStuckKeys && sh.Drain.State == "delivering"
+		return sh.BacklogRecords > 0 && !explained
+	})
+}
+
+// busyKey returns two sentences and a space if a long queue of one key explains the age of the backlog.
+func (s sinkJudge) busyKey() string {
+	const longShare = 32 // of the records that wait
+	if s.state.OrderKeys == nil {
+		return ""
+	}
+	for _, q := range s.state.OrderKeys.Longest {
+		isLong := int64(q.Records) > s.state.Balance.Waiting/longShare
+		if isLong && !q.Stuck && q.AgeSeconds >= s.state.OldestAgeSeconds/2 {
+			return "An order key is busy: " + q.Describe() + ". A key gets one request at a time. "
+		}
+	}
+	return ""
 }

@@ -20,6 +20,17 @@ func (c *Config) orderKeyOf(s *Sink) field.Template {
 	return key
 }
 
+// OrderKeys returns the order key of each sink that has one, by the sink's name.
+func (c *Config) OrderKeys() map[string]field.Template {
+	keys := map[string]field.Template{}
+	for _, s := range c.AllSinks() {
+		if key := c.orderKeyOf(s); key.HasFields() {
+			keys[s.Name] = key
+		}
+	}
+	return keys
+}
+
 // orderKeyMissesDetails is like Sink.missesDetails, for the order key of s.
 func (c *Config) orderKeyMissesDetails(s *Sink, in *Source) bool {
 	key := c.orderKeyOf(s)

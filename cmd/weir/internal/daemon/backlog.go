@@ -86,7 +86,7 @@ func (v *delivery) backlogBytes() (n int64) {
 	for _, s := range v.shards {
 		n += s.Stats().BacklogBytes
 	}
-	return n
+	return n + v.dead.Stats().Backlog.Bytes
 }
 
 // skipOldest keeps the backlog of sink i within its limit, if it is set to, until ctx is done.

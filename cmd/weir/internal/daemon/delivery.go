@@ -38,6 +38,8 @@ type delivery struct {
 	overLimit  chan struct{} // capacity 1; signaled when the backlog is over its limit
 	sentJSON   atomic.Bool   // without a configured Content-Type
 
+	foundSpilled []uint64 // by shard, the backlog in the dead-letter queue at the start
+
 	listingDrops sync.Mutex // held during dropped.Add
 
 	mu        sync.Mutex
@@ -64,6 +66,9 @@ func (v *delivery) open(sink sinks.Sink, opts drain.Options) error {
 		return errors.Join(err, sink.Close())
 	}
 	v.useLocked(d, sink, opts) // nobody else has v yet
+	for shard := range v.shards {
+		v.foundSpilled = append(v.foundSpilled, uint64(v.dead.BacklogOf(shard).Letters))
+	}
 	return nil
 }
 
@@ -295,6 +300,7 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 	s.DeadLettered += b.DeadLettered
 	s.Parked += b.Parked
 	s.Final += b.Final
+	s.WithoutKey += b.WithoutKey
 	s.Expired += b.Expired
 	s.Skipped += b.Skipped
 	s.Discarded += b.Discarded
@@ -318,6 +324,7 @@ func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) dr
 		o.Linger = -1 // no linger; to the drain, zero means the default
 	}
 	o.SourceSet = v.sources
+	o.SpillBusyKeys = true
 	o.OpenRecord = d.records.ForFields()
 	o.Started, o.RetryAfterMax, o.StopTimeout = d.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
 	o.Observer = drain.Observer{

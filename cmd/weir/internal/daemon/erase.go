@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // eraseRetryInterval is how often an erasure hurries the deliveries, or tries again to rewrite a dead-letter queue.
@@ -30,6 +32,7 @@ func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration)
 	}
 	defer unlock()
 	var left []error
+	began := time.Now()
 	if err := d.eraseLog(ctx, until, wait); errors.Is(err, context.DeadlineExceeded) {
 		left = append(left, fmt.Errorf("the log keeps the segments with records that a sink has yet to get, after "+
 			"waiting for %s: restore delivery, then run weir erase again", units.FormatDuration(wait)))
@@ -38,6 +41,7 @@ func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration)
 	}
 	// The queues come second, because a record may move there from the log.
 	for _, store := range d.letters() {
+		left = append(left, awaitSpilled(ctx, store, cmp.Or(until, began), began.Add(wait)))
 		left = append(left, d.eraseLetters(ctx, store, wait))
 	}
 	left = append(left, d.findUnmanaged())
@@ -90,6 +94,28 @@ func (d *Daemon) eraseLog(ctx context.Context, until time.Time, wait time.Durati
 		}
 	})
 	return d.wab.Erase(ctx, until)
+}
+
+// awaitSpilled waits for the backlog that busy order keys have spilled, as eraseLog does for that in the log.
+func awaitSpilled(ctx context.Context, store admin.LetterStore, until, deadline time.Time) error {
+	if store.Removed || store.Stats().Backlog.Letters == 0 {
+		return nil
+	}
+	var awaited []record.ID
+	for letter, err := range store.List() {
+		if err == nil && letter.IsBacklog() && !letter.Appended.After(until) { // eraseLetters reports damage
+			awaited = append(awaited, letter.ID)
+		}
+	}
+	for _, id := range awaited {
+		for store.Has(id) {
+			if time.Now().After(deadline) || !pause(ctx, eraseRetryInterval) {
+				return fmt.Errorf("sink %s has yet to get the records of a busy order key: run weir drain wait, then "+
+					"weir erase again", store.Sink)
+			}
+		}
+	}
+	return nil
 }
 
 // eraseLetters replaces every file of a dead-letter queue, so that only the records in the queue are left.

@@ -69,13 +69,16 @@ func (d *Daemon) hasWork() bool {
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
-func (v *delivery) hasWork() bool {
+func (v *delivery) hasWork() bool { return v.undelivered() > 0 && !v.stats().Paused }
+
+// undelivered counts the backlog and the letters that are retried.
+func (v *delivery) undelivered() int64 {
 	backlog := int64(0)
 	for _, s := range v.shards { // before the letters, which come from it
 		backlog += s.Stats().BacklogRecords
 	}
 	dead := v.dead.Stats()
-	return backlog+dead.Parked+dead.Requeued > 0 && !v.stats().Paused
+	return backlog + dead.Parked + dead.Requeued
 }
 
 // remains counts what is not delivered.
@@ -95,7 +98,9 @@ func (d *Daemon) remaining() (r remains) {
 		r.Backlog += s.Stats().BacklogRecords
 	}
 	for _, store := range d.letters() {
-		r.AddQueue(lettersStatus(store.Stats()), store.Removed)
+		queue := store.Stats()
+		r.Backlog += queue.Backlog.Letters
+		r.AddQueue(lettersStatus(admin.WithoutBacklog(queue)), store.Removed)
 	}
 	r.MissingKeys = len(d.codec.Missing())
 	bySink := map[string]account.Losses{}

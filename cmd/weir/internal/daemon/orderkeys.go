@@ -1,24 +1,45 @@
 package daemon
 
-import "github.com/weir-agent/weir/cmd/weir/internal/admin"
+import (
+	"fmt"
+	"time"
 
-// describeKeys adds the state of the sink's order keys to its status.
-func (v *delivery) describeKeys(st *admin.SinkState, owner bool) {
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/drain"
+)
+
+// describeKeys adds the state of the sink's order keys to its status. It returns drain.KeyStats.OldestMoving.
+func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, owner bool) (oldestMoving time.Time) {
 	v.mu.Lock()
-	current, plan := v.drain, v.order
+	current, plan, tryingSince := v.drain, v.order, v.tryingSince
 	v.mu.Unlock()
 	if !plan.Keyed() {
-		return
+		return tryingSince // an earlier key may have left spilled records
 	}
 	keys := current.KeyStats()
+	spilled := int(v.dead.Stats().Backlog.Letters)
+	st.Requeued.Deferred = max(st.Requeued.Deferred-spilled, 0)
 	for _, name := range keys.Unmatched {
 		st.UnmatchedFields = append(st.UnmatchedFields, name+" for order_key")
 	}
 	st.OrderKeys = &admin.OrderKeys{
-		NeverOvertake: plan.FinalsBlockKeys(), Stuck: keys.Stuck, Waiting: keys.Waiting + keys.Moving,
+		NeverOvertake: plan.FinalsBlockKeys(), Stuck: keys.Stuck,
+		Waiting: max(keys.Waiting, keys.Waiting+keys.Moving-spilled),
+	}
+	for _, shard := range drained.Shards {
+		st.OrderKeys.WithoutKey += shard.WithoutKey
+	}
+	for _, q := range keys.Longest {
+		if !owner {
+			q.Key = ""
+		}
+		st.OrderKeys.Longest = append(st.OrderKeys.Longest, admin.KeyQueue{
+			Key: q.Key, Shard: q.Shard, Records: q.Records, ID: q.First.String(), Stuck: q.Stuck,
+			AgeSeconds: max(time.Since(q.Appended).Seconds(), 0),
+		})
 	}
 	if !owner {
-		return
+		return keys.OldestMoving
 	}
 	for _, k := range keys.Worst {
 		stuck := admin.StuckKey{
@@ -30,4 +51,15 @@ func (v *delivery) describeKeys(st *admin.SinkState, owner bool) {
 		}
 		st.OrderKeys.Worst = append(st.OrderKeys.Worst, stuck)
 	}
+	return keys.OldestMoving
+}
+
+// keyChangeWarning returns a warning if a new order key lets records overtake those that wait now, or "".
+func (v *delivery) keyChangeWarning(from, to string) string {
+	waiting := v.undelivered()
+	if from == "" || from == to || waiting == 0 {
+		return ""
+	}
+	return fmt.Sprintf("order_key of sink %s has changed from %q while records wait (%d). They follow the new setting, "+
+		"so records with the same old key can arrive out of order", v.name, from, waiting)
 }

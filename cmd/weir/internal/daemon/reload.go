@@ -74,8 +74,18 @@ func (d *Daemon) reload() (admin.ReloadResult, error) {
 		Changed:     append([]string{}, plan.Changed...),
 		NeedRestart: append([]string{}, plan.NeedRestart...),
 	}
+	before := d.config()
+	for i, s := range plan.Config.AllSinks() {
+		from, to := before.DrainOf(before.AllSinks()[i]).OrderKey, plan.Config.DrainOf(s).OrderKey
+		if warning := d.deliveries[i].keyChangeWarning(from, to); warning != "" {
+			res.Warnings = append(res.Warnings, warning)
+		}
+	}
 	if err := d.restartDeliveries(plan.Config, plan.Changed, false); err != nil {
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
+	}
+	for _, warning := range res.Warnings {
+		d.unlimited.Warn(warning)
 	}
 	d.mu.Lock()
 	d.cfg = plan.Config

@@ -70,8 +70,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
 		state.Fallback = d.deliveries[i].fallback()
 		state.FieldFallbacks = d.deliveries[i].fieldFallbacks()
-		state.UnmatchedFields = d.deliveries[i].unmatchedFields()
-		d.deliveries[i].describeKeys(&state, owner)
+		state.UnmatchedFields = append(d.deliveries[i].unmatchedFields(), state.UnmatchedFields...)
 		d.deliveries[i].tellBacklog(uint64(max(0, state.BacklogRecords)))
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
@@ -97,7 +96,8 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		if len(st.Sinks) == 1 {
 			sh.FoundRecords = first.Shards[i].FoundRecords
 		}
-		if w.BacklogRecords > 0 { // the sink that is furthest behind determines the age
+		addMostSpilled(&sh, st.Sinks)
+		if sh.BacklogRecords > 0 { // the sink that is furthest behind determines the age
 			for j := range st.Sinks {
 				sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, st.Sinks[j].Shards[i].OldestAgeSeconds)
 			}
@@ -146,29 +146,32 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 	if !owner {
 		redactErrors(&drained)
 	}
-	st := admin.SinkState{
-		Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued, false),
-		DeadLetters: lettersStatus(v.dead.Stats()),
-	}
+	st := admin.SinkState{Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued, false)}
+	oldestSpilled := v.describeKeys(&st, drained, owner)
 	v.mu.Lock()
 	st.LastSkip = timeOrNil(v.skippedAt)
 	keyed := v.order.Keyed()
 	v.mu.Unlock()
 	for i, w := range logs {
-		dr := drained.Shards[i]
+		dr, spilled := drained.Shards[i], v.dead.BacklogOf(w.Shard)
+		if spilled.Letters > 0 && !oldestSpilled.IsZero() {
+			dr = withRetryQueue(dr, drained.Requeued)
+		}
 		sh := admin.SinkShard{
 			Shard: w.Shard, Confirmed: admin.Position(w.Confirmed),
-			FoundRecords:   w.FoundRecords - min(w.FoundRecords, dr.FinishedEarlier),
+			FoundRecords:   w.FoundRecords - min(w.FoundRecords, dr.FinishedEarlier) + v.foundSpilled[i],
 			BacklogRecords: w.BacklogRecords, BacklogBytes: w.BacklogBytes, Drain: drainStatus(dr, keyed),
 		}
 		if w.BacklogRecords > 0 {
 			sh.OldestAgeSeconds = max(0, oldestAge(w, dr, linger).Seconds())
 		}
+		addSpilled(&sh, spilled, oldestSpilled)
 		st.Shards = append(st.Shards, sh)
 		st.BacklogRecords += sh.BacklogRecords
 		st.BacklogBytes += sh.BacklogBytes
 		st.OldestAgeSeconds = max(st.OldestAgeSeconds, sh.OldestAgeSeconds)
 	}
+	st.DeadLetters = lettersStatus(admin.WithoutBacklog(v.dead.Stats())) // last, because records move there
 	return st
 }
 
@@ -319,7 +322,8 @@ func drainStatus(dr drain.ShardStats, keyed bool) admin.Drain {
 		Skipped: dr.Skipped, Discarded: dr.Discarded, Parked: dr.Parked, Final: dr.Final,
 		Trouble: string(dr.Trouble), RequestRecords: dr.RequestRecords, OtherStreamsWork: dr.OtherStreamsWork,
 		Batches: dr.Batches, ItemsDiscarded: dr.ItemsDiscarded, Deferred: dr.Deferred,
-		Panics: dr.SinkPanics + dr.LoopPanics, BadOutcomes: dr.BadOutcomes, Timeouts: dr.Timeouts,
+		WaitsForStuckKeys: dr.WaitsForLetters,
+		Panics:            dr.SinkPanics + dr.LoopPanics, BadOutcomes: dr.BadOutcomes, Timeouts: dr.Timeouts,
 		Attempts: dr.Attempts, Failed: dr.Failures, Hung: dr.Hung,
 		DeliveryP50Seconds: dr.Latency.Quantile(0.5).Seconds(), DeliveryP99Seconds: dr.Latency.Quantile(0.99).Seconds(),
 	}

@@ -34,6 +34,9 @@ type Fate struct {
 
 func fateOfLetter(l *deadletter.Letter) Fate {
 	reason := strings.TrimRight(l.Reason, ": ")
+	if l.IsBacklog() {
+		return Fate{State: Waiting, Reason: "it is in the queue of its order key"}
+	}
 	if l.Parked || l.Requeued {
 		return Fate{State: Parked, Reason: reason}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -30,6 +31,9 @@ import (
 
 // Options says where and how far to search.
 type Options struct {
+	// OrderKeys has drain.order_key for each sink that sets it.
+	OrderKeys map[string]field.Template
+
 	Data  vfs.FS
 	Path  string // of Data
 	Codec *segment.Codec
@@ -53,6 +57,7 @@ type Record struct {
 	place
 	source  record.Source // if there is an ID
 	letters map[string]Fate
+	keys    map[string]string // by sink
 }
 
 // place is where a record was stored in this log.
@@ -76,10 +81,11 @@ var errEnough = errors.New("the search is complete")
 type search struct {
 	Options
 	Result
-	query   Query
-	opener  *opening.Opener
-	found   map[place]*Record
-	cursors map[string]map[int]cursorfile.State
+	query     Query
+	opener    *opening.Opener
+	forFields func(*record.Record) error
+	found     map[place]*Record
+	cursors   map[string]map[int]cursorfile.State
 	// unreadLetters has the sinks with letters that are missing or cannot be read.
 	unreadLetters map[string]bool
 	lettersRead   map[string]int64 // by sink
@@ -100,7 +106,7 @@ func Find(ctx context.Context, q Query, o Options) (Result, error) {
 	}
 	o.Data = retained.FollowRenames(o.Data)
 	s := &search{
-		Options: o, query: q, opener: numbers.Opening(instance).Opener(),
+		Options: o, query: q, opener: numbers.Opening(instance).Opener(), forFields: numbers.Opening(instance).ForFields(),
 		found: map[place]*Record{}, unreadLetters: map[string]bool{}, lettersRead: map[string]int64{},
 	}
 	if err := s.searchLog(ctx); err != nil {
@@ -146,7 +152,7 @@ func (s *search) match(stored *record.Record) *Record {
 	r := &Record{
 		Segment: first.Segment, Index: first.Index, ID: first.ID.String(),
 		Start: string(text[:min(len(text), startBytes)]), Stored: stored.Appended,
-		place: at, source: stored.Source, letters: map[string]Fate{},
+		place: at, source: stored.Source, letters: map[string]Fate{}, keys: s.keysOf(*stored, at.shard),
 	}
 	s.found[at] = r
 	s.Records = append(s.Records, r)

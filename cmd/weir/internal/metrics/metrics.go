@@ -167,6 +167,8 @@ var sinkSeries = []seriesDef{
 		[]string{"shard"},
 	},
 	{"weir_stuck_keys", "Order keys whose first record has failed, so that their later records wait.", nil},
+	{"weir_longest_key_queue_records", "Undelivered records of the order key with the longest queue.", nil},
+	{"weir_records_without_key_total", "Records whose order key was missing or unreadable. They keep no order.", nil},
 	{"weir_parked_records", "Parked records, which weir retries automatically.", nil},
 	{
 		"weir_expired_records_total", "Records that were dropped because they were older than max_age.",
@@ -389,7 +391,13 @@ func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, 
 	collectBalance(&s.Balance, name, gauge)
 	gauge("weir_dead_letters", float64(s.DeadLetters.Records), name...)
 	gauge("weir_parked_records", float64(s.DeadLetters.Parked), name...)
-	gauge("weir_stuck_keys", float64(cmp.Or(s.OrderKeys, &admin.OrderKeys{}).Stuck), name...)
+	keys, longest := cmp.Or(s.OrderKeys, &admin.OrderKeys{}), 0
+	if len(keys.Longest) > 0 {
+		longest = keys.Longest[0].Records
+	}
+	gauge("weir_stuck_keys", float64(keys.Stuck), name...)
+	gauge("weir_longest_key_queue_records", float64(longest), name...)
+	count("weir_records_without_key_total", keys.WithoutKey, name...)
 	gauge("weir_dead_letter_bytes", float64(s.DeadLetters.Bytes), name...)
 	gauge("weir_dead_letters_requeued", float64(s.DeadLetters.Requeued), name...)
 	gauge("weir_dead_letter_max_bytes", float64(s.DeadLetters.MaxBytes), name...)

@@ -161,6 +161,22 @@ function answers(st) {
 }
 
 /**
+ * keyQueues describes the order keys with the longest queues, and the records without a key.
+ * @param {Record<string, any> | undefined} keys
+ * @returns {string[]}
+ */
+function keyQueues(keys) {
+	const shown = 3;
+	const lines = (keys?.longest || []).slice(0, shown).map(q => {
+		const key = q.key ? `Order key “${visible(q.key)}”` : "One order key";
+		const first = q.id.replace("sha256:", "").slice(0, 12);
+		return `${key} has ${records(q.records)}, and waits for ${first}${q.stuck ? ", which fails" : ""}.`;
+	});
+	if (keys?.without_key) lines.push(`${records(keys.without_key)} had no readable order key.`);
+	return lines;
+}
+
+/**
  * balance shows one sink's destination, its backlog, and what became of its records.
  * @param {Record<string, any>} sink
  * @param {boolean} named whether there are several sinks
@@ -183,6 +199,7 @@ function balance(sink, named) {
 	return make("div", {},
 		make("div", { class: "target" }, make("b", {}, sink.target || sink.type), " ", make("span", { class: "sub" }, `${sink.type} sink${named ? " " + sink.name : ""}`)),
 		make("p", {}, progress.join(" ")),
+		...keyQueues(sink.order_keys).map(text => make("p", {}, text)),
 		make("dl", { class: "terms" }, ...terms.map(([name, n, doubt = ""]) =>
 			make("div", {}, make("dt", {}, name), make("dd", {}, doubt + n.toLocaleString("en"))))),
 		make("p", { class: "sub" }, notes.join(" ")));

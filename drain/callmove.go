@@ -1,0 +1,69 @@
+package drain
+
+import (
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/send"
+)
+
+// callMover stores the records of a call that is still in flight, and hands the call to the retry queue. A request can
+// hang for its whole timeout, and the later records of its keys can only be spilled after its own.
+type callMover struct {
+	pending  *pending
+	writer   *letterWriter
+	attempts *attempts
+	loop     *send.Loop
+
+	adopted map[*retry.Adopted]bool // the calls whose end the retry queue awaits
+}
+
+// callMove says where the result of such a call goes. Its sub-batch stays in the outbox until the letters are stored.
+type callMove struct{ ended func(send.Result) }
+
+// callEnded returns what v means for the pace.
+func (m *callMove) callEnded(v send.Result) (forPace pace.Failure) {
+	m.ended(v)
+	for _, f := range v.Failures {
+		forPace = max(forPace, f.OfEndpoint(new(pace.Backoff)))
+	}
+	return forPace
+}
+
+func (m *callMover) move(p *subBatch, now time.Time) {
+	var early *send.Result // the result, if it comes before the end of the write
+	p.move = &callMove{ended: func(v send.Result) { early = &v }}
+	spill := p.toSpill(deadletter.BacklogReason, 0, now)
+	m.loop.Background(func() error { return m.writer.write(spill) }, func(err error) {
+		if err == nil {
+			m.handOver(p, spill)
+		} else {
+			m.pending.meter.Failed(err)
+			p.move = nil
+		}
+		if early != nil {
+			m.attempts.finish(p, *early)
+		}
+	})
+}
+
+func (m *callMover) handOver(p, spill *subBatch) {
+	retries := m.pending.retries
+	call := retries.Adopt(p.lane.Stream(), spill.letters, p.Keys, time.Now())
+	m.adopted[call] = true
+	p.move.ended = func(v send.Result) {
+		delete(m.adopted, call)
+		retries.Ended(call, v.Outcomes)
+	}
+	m.writer.ackStored(spill)
+	m.pending.outbox.replace(p)
+}
+
+// close gives up the calls that have outlasted the session.
+func (m *callMover) close() {
+	for call := range m.adopted {
+		m.pending.retries.Ended(call, nil)
+	}
+}

@@ -1,0 +1,75 @@
+package retry
+
+import (
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/sinks"
+)
+
+// Adopted is a shard's call whose records have moved to the store while it was in flight. Their keys wait until the
+// shard reports its end.
+type Adopted struct {
+	lane     *lane
+	entries  []*entry // nil for a letter that the worker is sending too
+	letters  []deadletter.Letter
+	accepted []bool // nil until the call has ended
+}
+
+// Adopt is like Add for the letters of a call in flight. The caller must call Ended.
+func (q *Queue) Adopt(of route.Stream, letters []deadletter.Letter, keys []order.ID, now time.Time) *Adopted {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	x := &q.index
+	c := &Adopted{lane: x.laneOf(of, letters[0].Shard), letters: letters, entries: make([]*entry, len(letters))}
+	for i := range letters {
+		letter := &letters[i]
+		w := waitingOf(letter, of.Rule, now)
+		if known, isKnown := x.letters[w.ref]; isKnown && !known.Waiting() { // a scan has found it
+			continue
+		}
+		if keys[i] != 0 {
+			x.join(c.lane, keys[i], letter, now)
+		}
+		x.unschedule(w.ref)
+		c.entries[i] = x.newEntry(c.lane, w, keys[i], placeOf(letter))
+		c.lane.queue.AddTaken(c.entries[i])
+	}
+	x.adopted = append(x.adopted, c)
+	q.worker.Waker.Wake()
+	return c
+}
+
+// Ended takes the outcomes of an adopted call, or nil if there will be none.
+func (q *Queue) Ended(c *Adopted, outcomes []sinks.Outcome) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c.accepted = make([]bool, len(c.entries))
+	for i, o := range outcomes {
+		c.accepted[i] = o.Verdict == sinks.Delivered
+	}
+	q.worker.Waker.Wake()
+}
+
+// finishAdopted removes the letters that adopted calls have delivered, and schedules the others.
+func (w *worker) finishAdopted() {
+	w.index.adopted = slices.DeleteFunc(w.index.adopted, func(c *Adopted) bool {
+		if c.accepted == nil {
+			return false
+		}
+		for i, e := range c.entries {
+			switch {
+			case e == nil || w.index.letters[e.Key].entry != e: // the index was rebuilt
+			case c.accepted[i]:
+				c.lane.delivered(e)
+				w.disk.delivered(e, c.letters[i], time.Now())
+			default:
+				c.lane.queue.Return([]*entry{e})
+			}
+		}
+		return true
+	})
+}

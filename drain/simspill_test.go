@@ -1,0 +1,132 @@
+package drain_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+)
+
+// startSpilled returns a sim in which key 1 has spilled most of an import, and the size of the import.
+func startSpilled(t *testing.T, c simConfig) (*tenants, int) {
+	c.concurrency = 1024
+	s := startTenants(t, 1, c, &simEndpoint{latency: 50 * ms})
+	n := s.importLarge()
+	s.wait(3 * time.Second)
+	return s, n
+}
+
+func TestSpilledRecordsAreBacklog(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s, n := startSpilled(t, simConfig{})
+		s.restartCleanly()
+		s.drain.Pause()
+		s.wait(time.Second)
+		left := s.missing()
+		first := s.e.records[left[0]]
+		keys, store := s.drain.KeyStats(), s.dead.Stats()
+		if s.backlog() > 0 || store.Backlog.Letters != int64(len(left)) || keys.Stuck > 0 {
+			t.Errorf("%d of %d are left, and %d are in the log: %+v, %+v", len(left), n, s.backlog(), store, keys)
+		}
+		if len(keys.Longest) != 1 {
+			t.Fatalf("queues: %+v", keys.Longest)
+		}
+		if q := keys.Longest[0]; q.Key != "1" || q.Records != len(left) || q.First != first.id {
+			t.Errorf("the queue is %+v, want %d records from %v", q, len(left), first.id)
+		}
+		want := s.drain.Stats().Shards[0].Delivered + uint64(len(left))
+		s.drain.Resume()
+		s.wantAllWithin(time.Duration(len(left)+10) * 50 * ms)
+		s.wait(time.Second)
+		if st := s.drain.Stats(); st.Shards[0].Delivered != want || st.Requeued.Delivered > 0 {
+			t.Errorf("the shard has delivered %d of %d", st.Shards[0].Delivered, want)
+		}
+	})
+}
+
+func TestSpilledRecordsExpire(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s, n := startSpilled(t, simConfig{opts: drain.Options{MaxAge: 5 * time.Second}})
+		s.wait(3 * time.Second)
+		st := s.drain.Stats().Shards[0]
+		if st.Delivered > 101 || st.Delivered+st.Expired != uint64(n) || s.dead.Stats().Letters > 0 {
+			t.Errorf("%d delivered and %d expired, of %d", st.Delivered, st.Expired, n)
+		}
+	})
+}
+
+func TestADiscardTakesTheOldestSpilledRecords(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s, n := startSpilled(t, simConfig{})
+		s.drain.Pause()
+		s.wait(time.Second)
+		left := s.missing()
+		discarded, err := s.drain.Discard(t.Context(), 101*64<<10)
+		s.must(err)
+		s.drain.Resume()
+		s.wait(10 * time.Second)
+		s.wantOnlyMissing(left[:len(left)-100]...)
+		if st := s.drain.Stats().Shards[0]; st.Discarded != discarded || st.Delivered+discarded != uint64(n) {
+			t.Errorf("%d delivered and %d discarded, of %d", st.Delivered, discarded, n)
+		}
+	})
+}
+
+func TestABusyKeyWaitsInTheLogIfTheStoreHasNoRoom(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s, _ := startSpilled(t, simConfig{storeBytes: 10 << 20})
+		state, store := s.drain.Stats().Shards[0].State, s.dead.Stats()
+		if state != drain.Delivering || store.Letters == 0 || store.Bytes > 5<<20 {
+			t.Errorf("the shard is %v, and the store has %+v", state, store)
+		}
+		s.wantAllWithin(35 * time.Second)
+	})
+}
+
+func TestAnOutageSpillsNoBusyKey(t *testing.T) {
+	for _, outage := range []*simAnswer{&simRefused, &simHang} {
+		deterministically(t, func(t *testing.T) {
+			s := startTenants(t, 1, simConfig{concurrency: 1024}, &simEndpoint{latency: 50 * ms})
+			s.traffic(time.Second, 1, nil)
+			s.locked(func() { s.e.outage = outage })
+			s.importLarge()
+			s.traffic(5*time.Second, 1, nil)
+			if s.wait(time.Minute); s.dead.Stats().Letters > 0 {
+				t.Errorf("%s: %d letters", outage.name, s.dead.Stats().Letters)
+			}
+		})
+	}
+}
+
+// The call has moved to the retry queue when its answer comes.
+func TestASlowCallOfABusyKeyIsNotRepeated(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s := startTenants(t, 1, simConfig{concurrency: 1024}, &simEndpoint{latency: 20 * ms, slowness: 10 * time.Second})
+		s.pushKeys("big", nil, 1)
+		s.importLarge()
+		s.traffic(6*time.Second, 1, nil)
+		s.wantQuietKeysWithin(2 * time.Second)
+		s.restartCleanly() // it waits for the answer
+		s.wantAllWithin(15 * time.Second)
+		s.wantNoNeedlessDuplicates()
+	})
+}
+
+func TestASpilledKeyLeavesARateLimitToTheOthers(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s, _ := startSpilled(t, simConfig{opts: drain.Options{RequestRateLimit: 14}})
+		s.traffic(20*time.Second, 1, nil)
+		s.wantQuietKeysWithin(time.Second)
+	})
+}
+
+func TestAKeyWhoseFirstLetterIsStillInTheLogNeedsNoOtherTraffic(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s := startKeyed(t, 1, simConfig{concurrency: 8}, 30*ms, 1, 1, 1)
+		s.halt()
+		s.push(0, "small", records(3, nil)...)
+		s.storeCopy(0, 1)
+		s.start()
+		s.wantAllWithin(2 * time.Second)
+	})
+}
