@@ -39,6 +39,9 @@ func (w *pending) usage() (u usage) {
 			u.letters.Bytes += p.Size().Bytes
 			continue
 		}
+		if p.batch == w.fresh { // the freshReader has its own limit
+			continue
+		}
 		wasBlocked := p.batch == w.keys.Batch() // it lies among the sub-batches of other batches
 		if p.batch != counted && !wasBlocked {
 			counted = p.batch
@@ -55,7 +58,7 @@ func (w *pending) usage() (u usage) {
 		}
 		// While a sender waits for its own answer, later batches may have records of other senders.
 		waitsForOwn := p.lane.Rule().Key == order.Sender && p.lane.InFlight()
-		sendable := p.fresh() && !waitsForOwn
+		sendable := p.unsuspected() && !waitsForOwn
 		allWait := p.lane.BackingOff() && !p.lane.SparesOtherKeys()
 		// Later batches may have keys whose turn should come before that of a key with a queue.
 		if sendable && !wasBlocked || allWait {
@@ -137,17 +140,19 @@ func (w *pending) admitAhead(found source.List) {
 	w.enqueue(&subBatch{List: w.keys.Track(found, time.Now()), batch: batch, lane: l})
 }
 
-// admittedAhead returns the records that admitAhead has added. For those of b, it acknowledges what the batcher has
-// skipped after them.
+// admittedAhead returns the records of b that are in the outbox already. It acknowledges what the batcher has skipped
+// after them.
 func (w *pending) admittedAhead(b source.Batch) (ahead tally.Ranges) {
+	inBatch := tally.Ranges(b.Spans)
 	for _, p := range w.outbox.all {
-		own := p.Spans[0]
-		if w.tracker.HasRead(own.From) {
+		if !inBatch.Overlaps(p.Extent()) {
 			continue
 		}
-		ahead.Add(own)
-		if inBatch := tally.Ranges(b.Spans); inBatch.Has(own.From) {
-			w.tracker.Skip(wab.Range{From: own.To, To: inBatch.Skip(own.From)})
+		for _, own := range p.Spans {
+			if inBatch.Has(own.From) {
+				ahead.Add(own)
+				w.tracker.Skip(wab.Range{From: own.To, To: inBatch.Skip(own.From)})
+			}
 		}
 	}
 	return ahead

@@ -16,6 +16,7 @@ type dispatcher struct {
 	pending     *pending
 	attempts    *attempts
 	keyTurns    *keyTurns
+	freshTurns  *freshTurns
 	loop        *send.Loop
 	plan        *order.Plan
 	retries     *retry.Queue
@@ -86,6 +87,7 @@ func (d *dispatcher) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 	}
 	d.keyTurns.started(p)
 	d.attempts.start(p, permit, d.attempts.finish)
+	d.freshTurns.started(p, outbox.all, now)
 	return time.Time{}, true
 }
 
@@ -104,20 +106,21 @@ func (d *dispatcher) waitsForEarlier(p *subBatch) bool {
 }
 
 // whoseTurn returns the sub-batch to send, or nil and when to ask again. outbox begins with the oldest ready one of
-// a lane. Without keys, that is the one, unless it is suspect and has just had a turn.
+// a lane. Without keys or new records, that is the one, unless it is suspect and has just had a turn.
 func (d *dispatcher) whoseTurn(outbox []*subBatch, now time.Time) (*subBatch, time.Time) {
-	next, l := outbox[0], outbox[0].lane
+	l := outbox[0].lane
 	if l.Rule().Keyed() {
 		return d.keyTurns.next(outbox, now)
 	}
 	if again, ok := l.Ask(now); !ok {
 		return nil, again
 	}
+	next := d.freshTurns.choose(outbox, now)
 	if !next.history.Suspect || !l.SuspectsYield() {
 		return next, time.Time{}
 	}
 	for _, p := range outbox {
-		if p.lane == l && p.fresh() && !p.batch.Unsaved() {
+		if p.lane == l && p.unsuspected() && !p.batch.Unsaved() {
 			return p, time.Time{}
 		}
 	}

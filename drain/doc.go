@@ -26,7 +26,8 @@
 //     lazily, within wab.Options.CursorInterval. So is every end for a sink with
 //     sinks.Abilities.IgnoresBatchKey.
 //   - Batches may differ if the options changed between runs, the log cannot store its cursor,
-//     damage removed records, or the drain keeps order for each sender or key. Record ids never change.
+//     damage removed records, the drain keeps order for each sender or key, or they were sent ahead of a backlog
+//     (Options.FreshFirst). Record ids never change.
 //
 // # Parts
 //
@@ -52,13 +53,16 @@
 //	busyKeys         spills the first records of a key that is in the way
 //	keyTurns         lets the keys of a lane take turns, and fills their calls
 //	prober           reads and sends the probes for which lanes ask
+//	freshReader      admits new records ahead of a backlog, with Options.FreshFirst
+//	freshTurns       divides the calls of a lane between those and the backlog
 //	dispatcher       chooses each lane's next call, as order.Rule allows
 //	statusReporter   publishes the state
 //
 // # The states of a record
 //
 //	from       to         when
-//	unread     ready      the window admits its batch, or a search finds it ahead
+//	unread     ready      the window admits its batch, or a search or the freshReader finds it ahead
+//	ready      unread     the freshReader skips it
 //	ready      sending    its lane and the pace allow a call
 //	ready      blocked    its order key waits for an earlier record
 //	blocked    ready      it has become the first of its key

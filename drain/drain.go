@@ -13,6 +13,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -81,6 +82,7 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 			store:       dead,
 			expiry:      expiry,
 			busyKeys:    filled.SpillBusyKeys && router.Plan.Keyed(),
+			freshFirst:  filled.FreshFirst && router.Plan.Concurrency == order.Adaptive,
 			isOnlyShard: len(shards) == 1,
 		}})
 	}

@@ -238,6 +238,7 @@ func (m *meter) loopEnded() {
 		st.Hung = 0
 		st.NextAttempt = time.Time{}
 		st.Oldest = time.Time{}
+		st.Fresh = FreshStats{}
 	})
 }
 

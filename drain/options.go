@@ -37,6 +37,7 @@ type Options struct {
 	RequestRateLimit float64
 	ByteRateLimit    int
 	OrderKey         string
+	FreshFirst       bool
 
 	// OpenRecord, unless it is nil, changes a copy of a stored record into the form whose fields OrderKey names. It
 	// must not change the bytes of the payload, and must be safe for concurrent use.
@@ -118,6 +119,9 @@ func (o *Options) Declare(s *setting.Section) {
 		"{.order}. Different keys are sent in parallel. A failing record blocks its key until it is delivered, "+
 		"dropped or dead. With never_overtake, a dead letter still blocks its key. Records "+
 		"without the field are unordered. Empty: no key.")
+	s.Bool("fresh_first", &o.FreshFirst, "While a sink is behind, send new records first, and the backlog with the "+
+		"remaining capacity. Streams that keep their order, such as OTLP metrics, stay oldest first. It cannot be "+
+		"combined with order_key or never_overtake.")
 	s.Time("max_age", &o.MaxAge, 0, "Records that wait longer than this are dropped and counted as "+
 		"expired. Time before weir last started does not count, because the clock may have changed. 0: records "+
 		"never expire.")
@@ -168,6 +172,8 @@ func (o Options) fill() (Options, error) {
 	f.If(o.BackoffMax < o.BackoffMin, "backoff_max", "%s is less than backoff_min, %s",
 		units.FormatDuration(o.BackoffMax), units.FormatDuration(o.BackoffMin))
 	checkOrderKey(f, o.OrderKey)
+	f.If(o.FreshFirst && o.OrderKey != "", "fresh_first", "would break the order of order_key: remove one of them")
+	f.If(o.FreshFirst && o.NeverOvertake, "fresh_first", "would break the order of never_overtake: remove one of them")
 	for _, d := range []time.Duration{o.HangGrace, o.StopTimeout, o.RetryAfterMax, o.RestartInterval} {
 		f.If(d < 0, "timeouts", "%v is negative", d)
 	}

@@ -23,6 +23,7 @@ type pending struct {
 	keys    *window.Keys
 	outbox  *outbox
 	lanes   *lane.Set
+	fresh   *window.Batch // of the records that the freshReader has admitted
 
 	router  *route.Router
 	retries *retry.Queue

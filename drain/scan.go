@@ -126,8 +126,7 @@ func (k *scanner) needsNoOthers(p *subBatch) bool {
 	if !l.Rule().Keyed() || l.Stall().Active() {
 		return false
 	}
-	isUntried := p.stage == ready && !p.hasFailed()
-	return isUntried || p.spilling() || !l.SparesOtherKeys()
+	return p.untried() || p.spilling() || !l.SparesOtherKeys()
 }
 
 // readMore starts to read the next part of the log.

@@ -25,6 +25,7 @@ type sessionConfig struct {
 	store       *deadletter.Store
 	expiry      source.Expiry
 	busyKeys    bool // they may be spilled
+	freshFirst  bool
 	isOnlyShard bool
 }
 
@@ -43,6 +44,7 @@ type session struct {
 	mover      *callMover
 	busyKeys   *busyKeys
 	scanner    *scanner
+	fresh      *freshReader
 	prober     *prober
 	dispatcher *dispatcher
 	status     *statusReporter
@@ -76,6 +78,7 @@ func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session
 		keys:    window.NewKeys(c.log.Number()),
 		outbox:  newOutbox(),
 		lanes:   lane.NewSet(c.log.Number(), c.sender, waitingLetters),
+		fresh:   new(window.Batch),
 		router:  router,
 		retries: c.retries,
 		meter:   c.meter,
@@ -98,14 +101,16 @@ func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session
 	}
 	s.busyKeys = &busyKeys{pending: s.pending, writer: s.writer, mover: s.mover, pacer: pacer, enabled: c.busyKeys}
 	s.prober = &prober{pending: s.pending, attempts: calls, scanner: s.scanner, loop: loop, log: c.log, router: router}
+	s.fresh = &freshReader{pending: s.pending, loop: loop, log: c.log, turns: c.sender.Turns, enabled: c.freshFirst}
 	s.dispatcher = &dispatcher{
 		pending: s.pending, attempts: calls, loop: loop, plan: router.Plan, retries: c.retries,
 		keyTurns:    &keyTurns{pending: s.pending, pacer: pacer, retriedLast: map[*lane.Lane]bool{}},
+		freshTurns:  &freshTurns{reader: s.fresh, router: router, shares: map[*lane.Lane]share{}},
 		isOnlyShard: c.isOnlyShard,
 	}
 	s.status = &statusReporter{
 		pending: s.pending, writer: s.writer, keySpiller: s.keySpiller, loop: loop, pacer: pacer, retries: c.retries,
-		meter: c.meter,
+		fresh: s.fresh, meter: c.meter,
 	}
 	return s
 }
@@ -170,6 +175,7 @@ func (s *session) deliver(now time.Time) (nextStep, nextAttempt time.Time) {
 		s.busyKeys.step(now),
 		s.scanner.step(now),
 		s.prober.step(now),
+		s.fresh.step(now),
 	)
 	stuckBefore := s.pending.keys.StuckKeys()
 	nextAttempt = s.dispatcher.step(now)

@@ -339,7 +339,8 @@ func (h *history) outage() {
 	h.locked(func() { h.e.outage, requests = nil, len(h.e.requests) })
 	h.note("the outage ends")
 	h.settled = time.Now()
-	if len(h.bad) == 0 && h.shards == 1 && h.e.limit == 0 && h.plain() && !h.keyed() && len(pending) > 0 && h.random.IntN(2) == 0 {
+	if len(h.bad) == 0 && h.shards == 1 && h.e.limit == 0 && h.plain() && !h.keyed() && !h.opts.FreshFirst &&
+		len(pending) > 0 && h.random.IntN(2) == 0 {
 		h.checkOldestFirst(pending, requests)
 	}
 }

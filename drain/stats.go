@@ -50,6 +50,8 @@ type ShardStats struct {
 	// Oldest is the append time of the first record of the oldest batch in flight, or zero if there
 	// is none.
 	Oldest time.Time
+	// Fresh describes the new records that go before the backlog, with Options.FreshFirst.
+	Fresh FreshStats
 	// LastError describes the last failure in at most 512 bytes. It is not cleared on recovery.
 	LastError string
 	// LastCause is LastError without the endpoint's response text, which may quote a record.
@@ -89,6 +91,14 @@ type ShardStats struct {
 	//
 	// Deprecated: Use Latency.Sum.
 	LatencySum time.Duration
+}
+
+// FreshStats describes a shard's second position, at the end of the log.
+type FreshStats struct {
+	// Active is set while the shard is behind, and sends new records first.
+	Active bool
+	// Oldest is the append time of the oldest new record that has been read and is not finished, or zero.
+	Oldest time.Time
 }
 
 // State is the delivery state of a shard.

@@ -16,6 +16,7 @@ type statusReporter struct {
 	pending    *pending
 	writer     *letterWriter
 	keySpiller *keySpiller
+	fresh      *freshReader
 	loop       *send.Loop
 	pacer      *send.Pacer
 	retries    *retry.Queue
@@ -33,6 +34,7 @@ func (r *statusReporter) publish(nextAttempt time.Time, readErr error, now time.
 		st.InFlightRecords = r.pending.outbox.records() + r.pending.keys.Blocked()
 		st.NextAttempt = nextAttempt
 		st.Oldest = r.pending.tracker.Oldest()
+		st.Fresh = r.fresh.stats()
 		st.Trouble = trouble
 		st.OtherStreamsWork = r.pending.lanes.Bypassing()
 		st.WaitsForLetters = r.keySpiller.waitingLane() != nil && r.pending.outbox.empty()

@@ -80,8 +80,11 @@ func (p *subBatch) moveTo(to stage) {
 // unanswered reports whether the endpoint has yet to answer p for good.
 func (p *subBatch) unanswered() bool { return p.stage == ready || p.stage == sending }
 
-// fresh reports whether p waits to be sent, and nothing points at its records.
-func (p *subBatch) fresh() bool { return p.stage == ready && !p.history.Suspect }
+// unsuspected reports whether p waits to be sent, and nothing points at its records.
+func (p *subBatch) unsuspected() bool { return p.stage == ready && !p.history.Suspect }
+
+// untried reports whether p waits to be sent, and has not failed.
+func (p *subBatch) untried() bool { return p.stage == ready && !p.hasFailed() }
 
 // hasFailed reports whether an attempt at its records has.
 func (p *subBatch) hasFailed() bool { return !p.failedAt.IsZero() }

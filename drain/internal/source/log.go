@@ -2,6 +2,7 @@ package source
 
 import (
 	"math"
+	"time"
 
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -54,6 +55,17 @@ func (l *Log) Open(t turn.Turn) (*Batcher, Checkpoint) {
 	}
 	return batcher, Checkpoint{Cursor: at, Acked: tally.Union(acked), Boundaries: boundaries}
 }
+
+// OpenAt returns a second Batcher, which starts at a position after the cursor. The caller must call its Run, and
+// must disregard what it reads before the cursor, because those segments can be recycled.
+func (l *Log) OpenAt(at wab.Position, t turn.Turn) *Batcher {
+	return &Batcher{
+		number: l.number, turn: t, config: l.config, limit: l.config.Router.Batch, reader: l.reader(at), end: at,
+	}
+}
+
+// Linger returns Config.Linger.
+func (l *Log) Linger() time.Duration { return l.config.Linger }
 
 func (l *Log) reader(from wab.Position) *shardReader {
 	r := &shardReader{Reader: l.shard.NewReader(from)}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"regexp"
@@ -18,7 +19,8 @@ func newTrouble(out io.Writer) *cobra.Command {
 	var c common
 	cmd := &cobra.Command{
 		Use: "trouble", Short: "Measure how soon good records arrive behind bad ones, failures and a slow link",
-		Long: "All cases run at once, each with its own daemon, and mostly wait.",
+		Long: "All cases run at once, each with its own daemon, and mostly wait. The case \"new records first\" " +
+			"follows by itself, without and with drain.fresh_first.",
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&c.weir, "weir", "bin/weir", "binary to benchmark")
@@ -29,6 +31,7 @@ func newTrouble(out io.Writer) *cobra.Command {
 	limit := flags.Duration("limit", 3*time.Minute, "how long to wait for the good records")
 	outage := flags.Duration("outage", time.Minute, "length of the outage")
 	bytes := flags.Int("bytes", 1_000_000, "size of the record on the slow link")
+	backlog := flags.Int("backlog", 1_000_000, "records in the backlog of the case new records first")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if c.only, err = regexp.Compile(*only); err != nil {
 			return err
@@ -71,7 +74,38 @@ func newTrouble(out io.Writer) *cobra.Command {
 		for _, row := range rows {
 			fmt.Fprint(table, row)
 		}
-		return table.Flush()
+		if err := table.Flush(); err != nil {
+			return err
+		}
+		return c.freshFirst(cmd.Context(), out, max(*backlog, 1), *limit)
 	}
 	return cmd
+}
+
+// freshFirst compares a recovery without and with drain.fresh_first.
+func (c *common) freshFirst(ctx context.Context, out io.Writer, backlog int, limit time.Duration) error {
+	const name = "new records first"
+	if !c.wants(name) {
+		return nil
+	}
+	var results []trouble.Recovered
+	for _, setting := range []bool{false, true} {
+		dir, remove, err := c.workDir()
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, time.Minute+limit)
+		result, err := trouble.Recovery{Weir: c.weir, Backlog: backlog, FreshFirst: setting}.Run(ctx, dir)
+		cancel()
+		remove()
+		if err != nil {
+			return err
+		}
+		results = append(results, result)
+	}
+	off, on := results[0], results[1]
+	_, err := fmt.Fprintf(out, "%s, behind %d: 99%% within %.2f s, without the setting %.2f s; all in %.1f s, %.2f times "+
+		"as long; %d MiB, %.2f times as much\n", name, backlog, on.P99.Seconds(), off.P99.Seconds(), on.Took.Seconds(),
+		on.Took.Seconds()/off.Took.Seconds(), on.PeakRSS>>20, float64(on.PeakRSS)/float64(off.PeakRSS))
+	return err
 }

@@ -131,6 +131,8 @@ type SinkState struct {
 	OrderedBy string `json:"ordered_by,omitempty"`
 	// OrderKeys is set if the sink has drain.order_key.
 	OrderKeys *OrderKeys `json:"order_keys,omitempty"`
+	// Fresh is set while drain.fresh_first sends new records before the backlog.
+	Fresh *Fresh `json:"fresh,omitempty"`
 	// LastSkip is when the sink last lost its oldest records to the limit.
 	LastSkip *time.Time `json:"last_skip,omitempty"`
 	// Hints is advice about settings that are probably wrong. They may be intended, so a hint is no condition, and
@@ -219,6 +221,12 @@ type Shard struct {
 	Faults          []Fault           `json:"faults,omitempty"`
 
 	Drain Drain `json:"drain"` // to the first sink
+}
+
+// Fresh describes the new records that go before a sink's backlog.
+type Fresh struct {
+	// DelaySeconds is the age of the oldest that has been read and not delivered, or 0.
+	DelaySeconds float64 `json:"delay_seconds"`
 }
 
 // Segment is one file of a shard.

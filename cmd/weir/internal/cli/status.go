@@ -203,6 +203,9 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 			fmt.Fprintf(w, "sink\t%s %s\n", s.Type, s.Target)
 		}
 		printBalance(w, &s.Balance)
+		if s.Fresh != nil {
+			fmt.Fprintf(w, "new records\tsent first, with a delay of %.1f s\n", s.Fresh.DelaySeconds)
+		}
 		printKeyQueues(w, s.OrderKeys)
 		if s.LastAccepted != nil {
 			fmt.Fprintf(w, "delivered\tlast %s ago\n", units.RoundTime(max(now.Sub(*s.LastAccepted), 0)))

@@ -209,6 +209,9 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 	if busy := s.busyKey(); busy != "" {
 		why = busy + cmp.Or(s.limitHint(), s.orderHint(), "Other keys take turns with it")
 	}
+	if fresh := s.state.Fresh; fresh != nil {
+		why = fmt.Sprintf("New records are sent first, with a delay of %.1f s. %s", fresh.DelaySeconds, why)
+	}
 	if at := worst.LastErrorTime; at != nil && s.Now.Sub(*at) < badAfter {
 		why = lastError(worst.LastError) + why
 	}

@@ -76,6 +76,7 @@ func (c *Config) checkDrain(l *setting.Loader, s *Sink) {
 		}
 	}
 	c.checkOrderKey(l, s)
+	c.checkFreshFirst(l, s)
 	if o.NeverOvertake && o.OrderKey == "" && o.MaxInFlight > 1 {
 		l.If(slices.Contains(s.drain.given, "max_in_flight"), "sink.drain.max_in_flight",
 			"has no effect with %s, which allows one batch: remove it", s.drainKey("never_overtake"))

@@ -67,7 +67,9 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	}
 	for i, s := range cfg.AllSinks() {
 		state := d.deliveries[i].status(cfg.DrainOf(s).Linger, owner)
-		state.Sink = admin.Sink{Type: s.Type, Target: s.Target(), Identity: d.deliveries[i].identity()}
+		state.Type = s.Type
+		state.Target = s.Target()
+		state.Identity = d.deliveries[i].identity()
 		state.Fallback = d.deliveries[i].fallback()
 		state.FieldFallbacks = d.deliveries[i].fieldFallbacks()
 		state.UnmatchedFields = append(d.deliveries[i].unmatchedFields(), state.UnmatchedFields...)
@@ -147,6 +149,7 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 		redactErrors(&drained)
 	}
 	st := admin.SinkState{Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued, false)}
+	st.Fresh = freshStatus(drained.Shards)
 	oldestSpilled := v.describeKeys(&st, drained, owner)
 	v.mu.Lock()
 	st.LastSkip = timeOrNil(v.skippedAt)
@@ -173,6 +176,19 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 	}
 	st.DeadLetters = lettersStatus(admin.WithoutBacklog(v.dead.Stats())) // last, because records move there
 	return st
+}
+
+// freshStatus returns nil unless a shard sends new records first.
+func freshStatus(shards []drain.ShardStats) (fresh *admin.Fresh) {
+	for i := range shards {
+		if shards[i].Fresh.Active && fresh == nil {
+			fresh = new(admin.Fresh)
+		}
+		if oldest := shards[i].Fresh.Oldest; !oldest.IsZero() {
+			fresh.DelaySeconds = max(fresh.DelaySeconds, time.Since(oldest).Seconds())
+		}
+	}
+	return fresh
 }
 
 func lettersStatus(dead deadletter.Stats) admin.DeadLetters {

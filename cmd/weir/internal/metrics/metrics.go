@@ -169,6 +169,11 @@ var sinkSeries = []seriesDef{
 	{"weir_stuck_keys", "Order keys whose first record has failed, so that their later records wait.", nil},
 	{"weir_longest_key_queue_records", "Undelivered records of the order key with the longest queue.", nil},
 	{"weir_records_without_key_total", "Records whose order key was missing or unreadable. They keep no order.", nil},
+	{
+		"weir_fresh_delay_seconds",
+		"Age of the oldest new record that drain.fresh_first sends before the backlog. Otherwise the backlog's age.", nil,
+	},
+	{"weir_catch_up_seconds", "Estimated time until the backlog is delivered, or 0 if it is not shrinking.", nil},
 	{"weir_parked_records", "Parked records, which weir retries automatically.", nil},
 	{
 		"weir_expired_records_total", "Records that were dropped because they were older than max_age.",
@@ -398,6 +403,9 @@ func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, 
 	gauge("weir_stuck_keys", float64(keys.Stuck), name...)
 	gauge("weir_longest_key_queue_records", float64(longest), name...)
 	count("weir_records_without_key_total", keys.WithoutKey, name...)
+	fresh := cmp.Or(s.Fresh, &admin.Fresh{DelaySeconds: s.OldestAgeSeconds})
+	gauge("weir_fresh_delay_seconds", fresh.DelaySeconds, name...)
+	gauge("weir_catch_up_seconds", s.Balance.ClearSeconds, name...)
 	gauge("weir_dead_letter_bytes", float64(s.DeadLetters.Bytes), name...)
 	gauge("weir_dead_letters_requeued", float64(s.DeadLetters.Requeued), name...)
 	gauge("weir_dead_letter_max_bytes", float64(s.DeadLetters.MaxBytes), name...)

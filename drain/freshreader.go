@@ -1,0 +1,230 @@
+package drain
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/drain/internal/window"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
+)
+
+// freshReader is the second reader of Options.FreshFirst. It follows the end of the log, and admits the records of the
+// lanes that keep no order. The batcher later finds them acknowledged, as it does after a probe or a restart. So the
+// reader can start, skip or stop at any time, and whatever it leaves out is simply backlog.
+//
+//	it        when
+//	starts    a record is late, and the endpoint has accepted one
+//	skips     freshTurns finds that the new records are late too; it starts again at the end of the log
+//	stops     the batcher has caught up, a hub asks for order, or the cursor has no room for more ranges
+type freshReader struct {
+	pending *pending
+	loop    *send.Loop
+	log     *source.Log
+	turns   turn.Scheduler
+	enabled bool
+
+	run *freshRun // nil while it is stopped
+}
+
+// freshRun is the reading from one start.
+type freshRun struct {
+	from, read wab.Position
+	cancel     context.CancelFunc
+	offered    *source.Batch // it waits for room
+	taken      chan struct{} // capacity 1
+}
+
+const (
+	// lateAfter is how long a record may wait beyond the linger.
+	lateAfter = time.Second
+	// maxFreshRanges limits the acknowledged ranges beyond the window, which needs the rest of the cursor's room. Each
+	// start adds one, and so does each record of an ordered lane that the reader passes.
+	maxFreshRanges = 500
+)
+
+func (f *freshReader) step(now time.Time) time.Time {
+	if !f.enabled {
+		return time.Time{}
+	}
+	w := f.pending
+	lateAt := f.lateAt()
+	isBehind := !lateAt.IsZero() && !lateAt.After(now)
+	switch {
+	case w.router.Plan.ReceiverNeedsOrder():
+		f.stop()
+		f.giveBack(func(p *subBatch) bool { return p.stage == ready })
+	case f.run == nil && !isBehind:
+		return lateAt
+	case f.run == nil:
+		hasAccepted := w.lanes.HighestAcked() != wab.Position{} // a hub has said by then whether it needs order
+		if hasAccepted {
+			f.start()
+		}
+	case !isBehind && !w.tracker.Read().Before(f.run.read):
+		f.stop()
+	case f.run.offered != nil:
+		f.admit()
+	}
+	return time.Time{}
+}
+
+// lateAt returns when the oldest ready record is late, or the zero time if there is none.
+func (f *freshReader) lateAt() time.Time {
+	for _, p := range f.pending.outbox.all {
+		if p.stage == ready {
+			return p.Records[0].Appended.Add(f.log.Linger() + lateAfter)
+		}
+	}
+	return time.Time{}
+}
+
+// ranges counts the acknowledged ranges beyond the window, and those that the admitted records can add.
+func (f *freshReader) ranges() int {
+	w := f.pending
+	all := w.tracker.Acked().After(w.tracker.Read())
+	for _, p := range w.outbox.all {
+		if p.batch == w.fresh {
+			all.Add(p.Spans...)
+		}
+	}
+	return len(all)
+}
+
+func (f *freshReader) start() {
+	if f.ranges() >= maxFreshRanges*9/10 {
+		return
+	}
+	ctx, cancel := context.WithCancel(f.loop.Context())
+	end := f.log.End()
+	run := &freshRun{from: end, read: end, cancel: cancel, taken: make(chan struct{}, 1)}
+	f.run = run
+	batcher := f.log.OpenAt(end, f.turns.Join())
+	f.loop.Go(func() {
+		_ = batcher.Run(ctx, source.Consumer{ // the shard's own batcher reports an error when it gets there
+			Batch: func(b source.Batch) {
+				f.loop.Post(func() { run.offered = &b })
+				select {
+				case <-run.taken:
+				case <-ctx.Done():
+				}
+			},
+			Failed:   func(error) {},
+			Panicked: func(value any) error { return f.pending.meter.Panicked(false, value) },
+		})
+	})
+}
+
+func (f *freshReader) stop() {
+	if f.run != nil {
+		f.run.cancel()
+		f.run = nil
+	}
+}
+
+// skip leaves the records that have not been tried to the backlog.
+func (f *freshReader) skip() {
+	f.stop()
+	f.giveBack((*subBatch).untried)
+	f.start()
+}
+
+// giveBack forgets admitted records, as far as the batcher has yet to read them.
+func (f *freshReader) giveBack(which func(*subBatch) bool) {
+	w := f.pending
+	for _, p := range slices.Clone(w.outbox.all) {
+		if p.batch == w.fresh && which(p) {
+			w.outbox.replace(p, p.part(p.Filter(func(i int) bool { return w.tracker.HasRead(p.Spans[i].From) })))
+		}
+	}
+}
+
+// admit takes the batch that is offered, if there is room.
+func (f *freshReader) admit() {
+	w, b := f.pending, *f.run.offered
+	parts, hasRoom := f.wanted(b)
+	if !hasRoom {
+		return
+	}
+	if leavesHoles := len(parts) < len(b.Parts); leavesHoles && f.ranges()+b.StreamChanges/2 >= maxFreshRanges {
+		f.stop()
+		return
+	}
+	before := wab.Range{From: source.Later(f.run.read, w.tracker.Read()), To: b.End}
+	if b.Len() > 0 {
+		before.To = b.Start()
+	}
+	w.tracker.Skip(before)
+	known := tally.Union(w.admittedAhead(b), []wab.Range{{To: w.tracker.Read()}}, w.tracker.Acked())
+	for _, part := range parts {
+		f.add(part.Without(known), w.lanes.Of(part.Stream))
+	}
+	f.run.read = b.End
+	f.run.offered = nil
+	f.run.taken <- struct{}{}
+}
+
+// wanted returns the parts of b to admit. A stalled lane leaves its excess to the backlog, if other lanes work.
+func (f *freshReader) wanted(b source.Batch) (parts []source.Part, hasRoom bool) {
+	w := f.pending
+	memory, waiting := 0, map[*lane.Lane]int{}
+	for _, p := range w.outbox.all {
+		if p.batch != w.fresh {
+			continue
+		}
+		memory += window.MemoryOf(p.List)
+		if p.untried() {
+			waiting[p.lane]++
+		}
+	}
+	for _, part := range b.Parts {
+		switch l := w.lanes.Of(part.Stream); {
+		case l.Rule().Sequential():
+		case waiting[l] < 2:
+			parts = append(parts, part)
+		case !l.Stall().Passed():
+			return nil, false
+		}
+	}
+	return parts, memory < window.MaxBytes/2
+}
+
+// add joins records to those of their lane that are waiting, so that a scarce turn takes a whole batch.
+func (f *freshReader) add(records source.List, l *lane.Lane) {
+	w := f.pending
+	for _, p := range slices.Backward(w.outbox.all) {
+		if p.lane != l {
+			continue
+		}
+		fits := p.Len()+records.Len() <= w.router.Batch.Records &&
+			p.Size().Bytes+records.Size().Bytes <= w.router.Batch.Bytes
+		if fits && p.batch == w.fresh && f.isNew(p) && p.untried() {
+			records = p.Merge(records)
+			w.outbox.replace(p)
+		}
+		break
+	}
+	w.outbox.add(&subBatch{List: records, batch: w.fresh, lane: l})
+}
+
+// isNew reports whether p goes before the backlog, whichever reader has admitted it.
+func (f *freshReader) isNew(p *subBatch) bool {
+	return f.run != nil && !p.lane.Rule().Sequential() && !p.Start().Before(f.run.from)
+}
+
+// stats describes the new records.
+func (f *freshReader) stats() (st FreshStats) {
+	if f.run == nil {
+		return st
+	}
+	st.Active = true
+	if i := slices.IndexFunc(f.pending.outbox.all, f.isNew); i >= 0 {
+		st.Oldest = f.pending.outbox.all[i].Records[0].Appended
+	}
+	return st
+}
