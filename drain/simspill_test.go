@@ -1,10 +1,14 @@
 package drain_test
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // startSpilled returns a sim in which key 1 has spilled most of an import, and the size of the import.
@@ -129,4 +133,51 @@ func TestAKeyWhoseFirstLetterIsStillInTheLogNeedsNoOtherTraffic(t *testing.T) {
 		s.start()
 		s.wantAllWithin(2 * time.Second)
 	})
+}
+
+// TestSimulationOfSpills has faults and crashes meet busy keys while they move to the store and back.
+func TestSimulationOfSpills(t *testing.T) {
+	t.Parallel()
+	for n := range uint64(max(*histories, testtier.Size(2, 15))) {
+		seed := *firstSeed + n
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			deterministically(t, func(t *testing.T) { runSpills(t, seed) })
+		})
+	}
+}
+
+func runSpills(t *testing.T, seed uint64) {
+	r := rand.New(rand.NewPCG(seed, 9))
+	c := simConfig{concurrency: pick(r, 0, 64), routed: r.IntN(3) == 0, storeBytes: pick[int64](r, 0, 0, 9<<20)}
+	c.opts = drain.Options{BatchRecords: pick(r, 8, 30), NeverOvertake: r.IntN(2) == 0}
+	e := &simEndpoint{latency: pick(r, 30*ms, 600*ms), skipsFailures: r.IntN(3) == 0}
+	s := startTenants(t, seed, c, e)
+	busy := pick(r, 1, 3)
+	for range 8 {
+		var keys []int
+		for range pick(r, 10, 600) {
+			keys = append(keys, 1+r.IntN(busy), pick(r, 0, s.quietKey(), s.quietKey()))
+		}
+		s.pushKeys("small", nil, keys...)
+		s.locked(func() {
+			e.flaky = pick(r, 0, 0, 0.02, 0.3)
+			e.flake = pick(r, &sim500, &sim429, &simHang, &simLater, &simRefused)
+			s.note("%v of the requests get %s", e.flaky, e.flake.name)
+		})
+		s.wait(time.Duration(r.Int64N(int64(5 * time.Second))))
+		switch r.IntN(6) {
+		case 0:
+			s.kill(nil)
+		case 1:
+			s.kill(&vfstest.Choice{Keep: vfstest.Keep(r.IntN(3)), Seed: r.Uint64()})
+		case 2:
+			s.restartCleanly()
+		}
+	}
+	s.locked(func() { e.flaky = 0 })
+	s.wantAllWithin(2 * time.Hour)
+	s.wantAllOnce()
+	if s.wait(time.Minute); s.dead.Stats().Letters > 0 {
+		s.fail("live", "letters are left: %+v", s.drain.KeyStats())
+	}
 }
