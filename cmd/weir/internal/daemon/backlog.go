@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -20,6 +19,11 @@ const skipShare = 8
 
 // limits enforces sink.max_backlog_bytes.
 type limits struct {
+	settings *settings
+	retainer *retainer
+	storage  *storage
+	sinks    *sinkSet
+
 	// allowance is how many bytes can be appended before any backlog reaches its limit. Deliveries do
 	// not add to it; the backlogs are measured again when it is used up.
 	allowance atomic.Int64
@@ -27,16 +31,16 @@ type limits struct {
 }
 
 // admit implements wab.Options.Admit.
-func (d *Daemon) admit(bytes int64) bool {
+func (l *limits) admit(bytes int64) bool {
 	bytes += 2 * segment.SectorBytes // more than the header and padding of a group
-	if d.limits.allowance.Add(-bytes) >= 0 {
+	if l.allowance.Add(-bytes) >= 0 {
 		return true
 	}
-	d.limits.measuring.Lock()
-	defer d.limits.measuring.Unlock()
-	cfg, allowance := d.config(), int64(math.MaxInt64)
+	l.measuring.Lock()
+	defer l.measuring.Unlock()
+	cfg, allowance := l.settings.config(), int64(math.MaxInt64)
 	for i, s := range cfg.AllSinks() {
-		limit, v := s.BacklogLimit(d.wab.MaxBytes()), d.deliveries[i]
+		limit, v := s.BacklogLimit(l.storage.wab.MaxBytes()), l.sinks.deliveries[i]
 		if limit == 0 {
 			continue
 		}
@@ -46,23 +50,23 @@ func (d *Daemon) admit(bytes int64) bool {
 			left = limit / skipShare
 		}
 		if left <= 0 {
-			d.limits.allowance.Store(0)
+			l.allowance.Store(0)
 			return false
 		}
 		allowance = min(allowance, left)
 	}
-	d.limits.allowance.Store(allowance - bytes)
+	l.allowance.Store(allowance - bytes)
 	return true
 }
 
 // applyLimits gives the log and the dead-letter queues the size limits of a reloaded configuration.
-func (d *Daemon) applyLimits(cfg *config.Config) {
-	_ = d.wab.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(cfg)) // a configured size is never negative
-	d.wab.SetRetention(d.retention(cfg))
-	for _, v := range d.deliveries {
+func (l *limits) applyLimits(cfg *config.Config) {
+	_ = l.storage.wab.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(cfg)) // a configured size is never negative
+	l.storage.wab.SetRetention(l.retainer.retention(cfg))
+	for _, v := range l.sinks.deliveries {
 		v.dead.SetMaxBytes(cfg.Drain.DeadLetterBytes)
 	}
-	d.limits.remeasure()
+	l.remeasure()
 }
 
 // minFreeBytes returns wab.Options.MinFreeBytes, in which 0 means the default.
@@ -90,8 +94,8 @@ func (v *delivery) backlogBytes() (n int64) {
 }
 
 // skipOldest keeps the backlog of sink i within its limit, if it is set to, until ctx is done.
-func (d *Daemon) skipOldest(ctx context.Context, i int) {
-	v := d.deliveries[i]
+func (l *limits) skipOldest(ctx context.Context, i int) {
+	v := l.sinks.deliveries[i]
 	for {
 		select {
 		case <-beat.Next():
@@ -99,9 +103,9 @@ func (d *Daemon) skipOldest(ctx context.Context, i int) {
 		case <-ctx.Done():
 			return
 		}
-		cfg := d.config()
+		cfg := l.settings.config()
 		s := cfg.AllSinks()[i]
-		limit := s.BacklogLimit(d.wab.MaxBytes())
+		limit := s.BacklogLimit(l.storage.wab.MaxBytes())
 		if s.WhenFull != config.SkipOldest || v.backlogBytes() < limit {
 			continue
 		}
@@ -136,16 +140,4 @@ func (v *delivery) discarded() (n uint64) {
 		n += s.Discarded
 	}
 	return n
-}
-
-// discard implements admin.Options.Discard.
-func (d *Daemon) discard(ctx context.Context, sink string) (uint64, error) {
-	for _, v := range d.deliveries {
-		if v.name == sink {
-			n, err := v.discard(context.WithoutCancel(ctx), tally.Discarded, 0)
-			d.unlimited.Warn("an operator discarded a sink's backlog", "sink", sink, "records", n)
-			return n, err
-		}
-	}
-	return 0, fmt.Errorf("there is no sink %q: weir status lists the sinks", sink)
 }

@@ -33,35 +33,38 @@ func storedCursors(path string) cursors {
 }
 
 // openAccount gives v its account and its shards.
-func (d *Daemon) openAccount(v *delivery, cursorName string, former cursors) {
-	o := account.Options{Data: d.data, Codec: d.codec, Log: d.wab, Damage: &d.damage, Sources: v.sources, Letters: v.dead}
+func (set *sinkSet) openAccount(v *delivery, cursorName string, former cursors) {
+	o := account.Options{
+		Data: set.storage.data, Codec: set.storage.codec, Log: set.storage.wab, Damage: &set.storage.damage,
+		Sources: v.sources, Letters: v.dead,
+	}
 	for _, shards := range former {
 		t, _ := tally.Of(shards[0])
 		o.Runs = append(o.Runs, t.Runs...)
 	}
 	o.Former = former[cursorName]
-	o.Cursors = d.cursorsNamed(cursorName)
+	o.Cursors = set.cursorsNamed(cursorName)
 	v.account = account.Open(o)
 	v.shards = v.account.Shards()
 }
 
 // cursorsNamed returns the cursor with that name in each shard.
-func (d *Daemon) cursorsNamed(name string) (all []account.Cursor) {
+func (set *sinkSet) cursorsNamed(name string) (all []account.Cursor) {
 	if name == config.LogCursor {
-		for _, shard := range d.wab.Shards() {
+		for _, shard := range set.storage.wab.Shards() {
 			all = append(all, shard)
 		}
 		return all
 	}
-	for _, c := range d.consumers.Consumers(name) {
+	for _, c := range set.consumers.Consumers(name) {
 		all = append(all, c)
 	}
 	return all
 }
 
 // closeFormerAccounts ends the accounts of the sinks that are gone. The first sink keeps reporting their losses.
-func (d *Daemon) closeFormerAccounts(plan *inventory.Plan, former cursors) {
-	heir := d.deliveries[0].account
+func (set *sinkSet) closeFormerAccounts(plan *inventory.Plan, former cursors) {
+	heir := set.deliveries[0].account
 	for name, shards := range former {
 		if plan.UsesCursor(name) {
 			continue
@@ -71,7 +74,7 @@ func (d *Daemon) closeFormerAccounts(plan *inventory.Plan, former cursors) {
 		}
 		_ = heir.Store() // the log reports the failure
 	}
-	for _, shard := range d.wab.Shards() {
+	for _, shard := range set.storage.wab.Shards() {
 		if !plan.UsesCursor(config.LogCursor) && len(shard.Note().Data) > 0 {
 			at, marks := shard.Cursor()
 			shard.ConfirmWithNote(at, marks, shard.Finished(), cursorfile.Note{})
@@ -105,8 +108,8 @@ func (v *delivery) keepCensus(ctx context.Context) {
 }
 
 // storeCursors implements admin.Options.StoreCursors.
-func (d *Daemon) storeCursors() (err error) {
-	for _, v := range d.deliveries {
+func (set *sinkSet) storeCursors() (err error) {
+	for _, v := range set.deliveries {
 		err = errors.Join(err, v.account.Store())
 	}
 	return err

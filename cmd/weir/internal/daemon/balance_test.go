@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"errors"
-	"log/slog"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -26,9 +25,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 		defer records.Close()
 		letters := storeWith(t, vfstest.NewDisk())
 		defer letters.Close()
-		log := slog.New(slog.DiscardHandler)
-		d := &Daemon{log: log, wab: records, deliveries: []*delivery{{dead: letters, log: log}}}
-		d.openAccount(d.deliveries[0], config.LogCursor, nil)
+		d := daemonOn(records, letters)
 		shard := records.Shards()[0]
 		deliverOne := func() wab.Position {
 			ticket, err := shard.Append(record.Durable, []byte("record"))
@@ -41,7 +38,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 		}
 
 		want := deliverOne()
-		err = d.storeCursors()
+		err = d.sinks.storeCursors()
 		stored, readErr := inventory.Cursors(disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
 		if got := stored[config.LogCursor][0].Next; got != want || err != nil || readErr != nil {
 			t.Errorf("the stored cursor is at %v, want %v; errors: %v, %v", got, want, err, readErr)
@@ -49,7 +46,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 
 		faults.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/cursor", Err: syscall.EIO, Sticky: true})
 		deliverOne()
-		if err := d.storeCursors(); !errors.Is(err, syscall.EIO) {
+		if err := d.sinks.storeCursors(); !errors.Is(err, syscall.EIO) {
 			t.Errorf("on a failing disk: %v", err)
 		}
 	})

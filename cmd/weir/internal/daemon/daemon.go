@@ -11,7 +11,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,26 +19,14 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
-	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
-	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
-	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
-	"github.com/weir-agent/weir/drain/fanout"
-	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/durabledir"
-	"github.com/weir-agent/weir/internal/format/opening"
-	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/internal/unixsocket"
-	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // Options configures a Daemon.
@@ -56,64 +43,72 @@ type Options struct {
 	UnreadConfig string
 }
 
-// Daemon is a weir instance. New acquires its resources, and Run serves and then releases them.
+// Daemon is a weir instance. New acquires its resources, and Run serves and then releases them. It only starts,
+// connects and stops its parts. Each part is given some of those above it, and none knows the Daemon.
 type Daemon struct {
-	assumedRetention time.Duration // see keepRetainedRecords
-	retainedLoss     retainedLoss
-	erasing          sync.Mutex // held by erase
+	loggers
+	settings  *settings
+	tuner     *tuner
+	retainer  *retainer
+	storage   *storage
+	sinks     *sinkSet
+	inputs    *inputs
+	limits    *limits
+	keyStore  *keyStore
+	reclaimer *reclaimer
+	reloader  *reloader
+	eraser    *eraser
+	reporter  *reporter
+	outside   *outside
+	shutdown  *shutdown
+}
 
-	log          *slog.Logger
-	unlimited    *slog.Logger // not rate-limited, for lines that repeat on purpose
-	level        *slog.LevelVar
-	reread       func() (config.Config, error)
-	started      time.Time
-	version      string
-	commit       string
-	unreadConfig string
-	notify       service.Notifier
-	maxProducers int // limit on producer connections
-	// The runtime's settings at startup.
-	gogc        int
-	memoryLimit int64
+type loggers struct {
+	log       *slog.Logger
+	unlimited *slog.Logger // not rate-limited, for lines that repeat on purpose
+}
 
-	mu   sync.Mutex
-	cfg  config.Config     // guarded by mu
-	keys inventory.Keyring // guarded by mu
-	// unlocking holds the keys that were missing, until the dead letters are read again; guarded by mu.
-	unlocking map[uint32]time.Time
-	// See condition.Facts; guarded by mu.
-	reloadError string
-	needRestart []string
+// connect returns parts that have opened nothing.
+func connect(o Options) *Daemon {
+	d := &Daemon{loggers: loggers{log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log}}
+	d.settings = &settings{cfg: o.Config}
+	d.tuner = &tuner{loggers: d.loggers, level: o.Level}
+	d.retainer = &retainer{loggers: d.loggers}
+	d.storage = &storage{loggers: d.loggers, retainer: d.retainer}
+	d.sinks = &sinkSet{loggers: d.loggers, settings: d.settings, storage: d.storage, started: time.Now()}
+	d.inputs = &inputs{loggers: d.loggers, storage: d.storage, sinks: d.sinks}
+	d.sinks.downstream = &d.inputs.sources.Downstream
+	d.limits = &limits{settings: d.settings, retainer: d.retainer, storage: d.storage, sinks: d.sinks}
+	d.keyStore = &keyStore{
+		loggers: d.loggers, settings: d.settings, storage: d.storage, sinks: d.sinks,
+		reloaded: make(chan struct{}, 1),
+	}
+	d.reclaimer = &reclaimer{loggers: d.loggers, storage: d.storage, sinks: d.sinks, keyStore: d.keyStore}
+	d.reloader = &reloader{
+		loggers: d.loggers, settings: d.settings, tuner: d.tuner, retainer: d.retainer, storage: d.storage,
+		sinks: d.sinks, inputs: d.inputs, limits: d.limits, keyStore: d.keyStore,
+		reread: o.Reread, reloads: make(chan reloadRequest), stopping: make(chan struct{}),
+	}
+	d.eraser = &eraser{loggers: d.loggers, settings: d.settings, storage: d.storage, sinks: d.sinks}
+	d.reporter = &reporter{
+		loggers: d.loggers, settings: d.settings, retainer: d.retainer, storage: d.storage, sinks: d.sinks,
+		inputs: d.inputs, keyStore: d.keyStore, reclaimer: d.reclaimer, reloader: d.reloader,
+		version: o.Version, commit: o.Commit, unreadConfig: o.UnreadConfig,
+	}
+	d.outside = &outside{loggers: d.loggers, notify: service.NewNotifier()}
+	d.shutdown = &shutdown{
+		loggers: d.loggers, settings: d.settings, storage: d.storage, sinks: d.sinks, inputs: d.inputs,
+		reclaimer: d.reclaimer, reporter: d.reporter, outside: d.outside,
+	}
+	return d
+}
 
-	wab        *wab.Log
-	data       *vfs.Dir
-	dirs       []*vfs.Dir          // used by the dead-letter stores and the status
-	codec      *segment.Codec      // encodes the log and the dead letters
-	routes     config.Numbers      // what the source of a record stands for
-	records    *opening.Table      // one for all sinks, because it limits the memory of their conversions
-	consumers  *fanout.Group       // the cursors other than the log's own
-	deliveries []*delivery         // one per sink, in configuration order
-	removed    []admin.LetterStore // of the sinks that are no longer configured
-	holds      map[string]string   // why a sink delivers nothing, by its name; fixed at startup
-	lost       <-chan error        // receives the error of a drain that exits unexpectedly
-	trend      trend
-	// stopMetrics flushes and stops the OTLP exporter. It is nil if there is none.
-	stopMetrics func(context.Context) error
-	ingest      *ingest.Server
-	sources     intake.Intake
-	admin       *httpadmin.Server
-	quarantined quarantineCache
-	refused     refusals
-	turnedAway  refusals // the records and requests of senders, without the lines of tailed files
-	limits      limits
-	damage      account.Damage
-	journal     condition.Journal
-	replays     admin.Replays
-	secrets     secretwatch.Watch
+// Status collects the current state of all parts. Endpoint responses are included only for the owner.
+func (d *Daemon) Status(owner bool) admin.Status { return d.reporter.Status(owner) }
 
-	reloads  chan reloadRequest
-	reloaded chan struct{} // capacity 1; wakes tend
-	stopping chan struct{} // closed when Run stops accepting reloads
+// Reload rereads the configuration, and applies what needs no restart.
+func (d *Daemon) Reload(ctx context.Context) (admin.ReloadResult, error) {
+	return d.reloader.Reload(ctx)
 }
 
 // New checks the socket paths before changing anything, then opens the log, the sinks and the
@@ -129,29 +124,18 @@ func New(o Options) (*Daemon, error) {
 	}
 	service.LogWarnings(o.Log, o.Config.Warnings)
 	repairModes(&o.Config, o.Log)
-	d := &Daemon{
-		cfg: o.Config, log: slog.New(newLimiter(o.Log.Handler())), unlimited: o.Log, level: o.Level, reread: o.Reread,
-		started: time.Now(), version: o.Version, commit: o.Commit, notify: service.NewNotifier(),
-		unreadConfig: o.UnreadConfig,
-		reloads:      make(chan reloadRequest), reloaded: make(chan struct{}, 1), stopping: make(chan struct{}),
-		gogc: debug.SetGCPercent(-1), memoryLimit: debug.SetMemoryLimit(-1),
-	}
-	if err := d.reserveDescriptors(o.Config); err != nil {
+	d := connect(o)
+	d.tuner.rememberRuntime()
+	if err := d.inputs.reserveDescriptors(o.Config); err != nil {
 		return nil, err
 	}
-	d.tune(o.Config)
+	d.tuner.tune(o.Config)
 	if err := d.open(o.Config); err != nil {
-		return nil, errors.Join(err, d.release())
+		return nil, errors.Join(err, d.shutdown.release())
 	}
-	d.secrets.Set(o.Config.SecretFiles())
+	d.reloader.secrets.Set(o.Config.SecretFiles())
 	warnOfClosedSocket(&o.Config, o.Log)
 	return d, nil
-}
-
-func (d *Daemon) config() config.Config {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.cfg
 }
 
 // checkSocket returns an error if path is in use. It changes nothing.
@@ -191,129 +175,72 @@ func makeDataDir(dir string) error {
 }
 
 func (d *Daemon) open(cfg config.Config) error {
-	keys, err := cfg.WAB.Keys()
+	if err := d.keyStore.load(&cfg); err != nil {
+		return err
+	}
+	former, err := d.storage.openLog(cfg, d.limits.admit)
 	if err != nil {
 		return err
 	}
-	d.keys = inventory.Keyring{Keys: keys, Encrypts: len(keys) > 0}
-	if d.codec, err = cfg.WAB.CodecWith(keys); err != nil {
-		return err
-	}
-	d.keepRetainedRecords(&cfg)
-	d.findRetentionGaps(&cfg)
-	former := storedCursors(cfg.WAB.Dir)
-	deletes := d.predictDeletion(&cfg)
-	if d.wab, err = wab.Open(cfg.WAB.Dir, d.wabOptions(cfg)); err != nil {
-		return service.Foreign("wab.dir", service.InUse(err, "weir", cfg.WAB.Dir))
-	}
-	d.logDeletion(deletes)
-	if d.data, err = d.keepOpen(userdir.OpenPrivate(cfg.WAB.Dir)); err != nil {
-		return err
-	}
-	if d.trend.history, err = history.Open(d.data); err != nil {
+	if d.reporter.trend.history, err = history.Open(d.storage.data); err != nil {
 		d.log.Warn("cannot load the chart history; starting with an empty one", "error", err)
 	}
-	plan, err := d.openRoutes(cfg)
+	plan, err := d.storage.openRoutes(cfg)
 	if err != nil {
 		return err
 	}
-	if err := d.openDeliveries(plan, former); err != nil {
+	if err := d.sinks.openDeliveries(plan, former); err != nil {
 		return err
 	}
+	if err := d.openAdmin(cfg); err != nil {
+		return err
+	}
+	if err := d.inputs.openSources(cfg); err != nil {
+		return err
+	}
+	// Open the ingest socket last, so that its existence implies that the rest is up.
+	return d.inputs.openSocket(cfg)
+}
+
+// openAdmin connects the admin routes and the metrics to the parts.
+func (d *Daemon) openAdmin(cfg config.Config) (err error) {
 	source := metrics.Source{
-		Status: func() admin.Status { return d.Status(false) }, Sinks: cfg.LabelsSinks(), Commit: d.commit,
+		Status: func() admin.Status { return d.reporter.Status(false) },
+		Sinks:  cfg.LabelsSinks(), Commit: d.reporter.commit,
 		Host:      cfg.Hostname,
-		SyncTimes: d.syncTimes, AnswerTimes: d.answerTimes, DeliveryTimes: d.deliveryTimes,
+		SyncTimes: d.reporter.syncTimes, AnswerTimes: d.inputs.answerTimes, DeliveryTimes: d.reporter.deliveryTimes,
 	}
 	if cfg.OTLP != "" {
-		if d.stopMetrics, err = metrics.Push(context.Background(), cfg.OTLP, source, d.log); err != nil {
+		if d.outside.stopMetrics, err = metrics.Push(context.Background(), cfg.OTLP, source, d.log); err != nil {
 			return fmt.Errorf("admin.otlp_url: %w", err)
 		}
 	}
 	api := admin.Options{
-		Status: d.Status, History: d.trend.history, Metrics: metrics.Handler(source),
-		Pause:        d.pause,
-		Hold:         d.holdOf,
-		EndLinger:    d.endLinger,
-		ScanFiles:    d.sources.ScanFiles,
-		Records:      d.records,
-		SetAside:     d.setAside,
-		Discard:      d.discard,
-		Acknowledge:  d.acknowledge,
-		StoreCursors: d.storeCursors,
-		Seal:         d.seal,
-		Reload:       d.Reload,
-		Letters:      d.letters(),
-		Replays:      &d.replays,
-		Erase:        d.erase,
-		Log:          d.wab,
+		Status: d.reporter.Status, History: d.reporter.trend.history, Metrics: metrics.Handler(source),
+		Pause:        d.sinks.pause,
+		Hold:         d.sinks.holdOf,
+		EndLinger:    d.sinks.endLinger,
+		ScanFiles:    d.inputs.sources.ScanFiles,
+		Records:      d.storage.records,
+		SetAside:     d.sinks.setAside,
+		Discard:      d.sinks.discard,
+		Acknowledge:  d.reporter.acknowledge,
+		StoreCursors: d.sinks.storeCursors,
+		Seal:         d.storage.seal,
+		Reload:       d.reloader.Reload,
+		Letters:      d.sinks.letters(),
+		Replays:      &d.reporter.replays,
+		Erase:        d.eraser.erase,
+		Log:          d.storage.wab,
 		PreviewErase: func(until time.Time) (admin.Erasure, error) {
-			return inventory.ErasureLoss(d.data, d.wab, until)
+			return inventory.ErasureLoss(d.storage.data, d.storage.wab, until)
 		},
 	}
 	cfg.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
-	if d.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
+	if d.outside.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
 		return err
 	}
-	if err := d.openSources(cfg); err != nil {
-		return err
-	}
-	// Open the ingest socket last, so that its existence implies that the rest is up.
-	var appenders []ingest.Appender
-	for _, s := range d.wab.Writable() {
-		appenders = append(appenders, s)
-	}
-	if d.ingest, err = ingest.New(d.ingestConfig(cfg), appenders); err != nil {
-		return err
-	}
-	d.sources.TimeLike(d.answerTimes())
-	return d.sources.OpenTLS(cfg.TLS, d.ingest)
-}
-
-// seal seals the active segment of every shard.
-func (d *Daemon) seal() error {
-	var errs []error
-	for i, s := range d.wab.Writable() {
-		err := s.Seal()
-		if errors.Is(err, wab.ErrFull) || errors.Is(err, wab.ErrNoSpace) {
-			err = fmt.Errorf("%w. Sealing needs room for the next segment; weir status says how to free some", err)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("shard %d: %w", i, err))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
-// reports whether the sink exists.
-func (d *Daemon) pause(sink string, yes bool) bool {
-	found := false
-	for _, v := range d.deliveries {
-		if sink == "" || sink == v.name {
-			v.pause(yes || d.holds[v.name] != "")
-			found = true
-		}
-	}
-	return found
-}
-
-// letters returns the dead letters of each sink, with those of removed sinks first.
-func (d *Daemon) letters() []admin.LetterStore {
-	all := slices.Clone(d.removed)
-	for _, v := range d.deliveries {
-		dropping := func(letters []record.Coordinate) error { return v.dropping(d.config().WAB.Dir, letters) }
-		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead, Dropping: dropping})
-	}
-	return all
-}
-
-// keepOpen takes the result of opening the data directory or one in it, which is then closed with the daemon.
-func (d *Daemon) keepOpen(dir *vfs.Dir, err error) (*vfs.Dir, error) {
-	if err == nil {
-		d.dirs = append(d.dirs, dir)
-	}
-	return dir, service.Foreign("wab.dir", err)
+	return nil
 }
 
 // Run serves until ctx is done, then shuts down in order: it stops accepting, replies to every
@@ -322,125 +249,72 @@ func (d *Daemon) keepOpen(dir *vfs.Dir, err error) (*vfs.Dir, error) {
 func (d *Daemon) Run(ctx context.Context) error {
 	d.logStart()
 	var left remains
-	defer func() { d.logStopped(left) }()
+	defer func() { d.shutdown.logStopped(left) }()
 	var canceledAt atomic.Pointer[time.Time] // when ctx was canceled
 	defer context.AfterFunc(ctx, func() { now := time.Now(); canceledAt.Store(&now) })()
 	watch, unwatch := context.WithCancel(context.WithoutCancel(ctx))
 	var watched sync.WaitGroup
-	for _, v := range d.deliveries {
+	for _, v := range d.sinks.deliveries {
 		v.start()
 		watched.Go(func() { v.outages.run(watch) })
 	}
-	watched.Go(func() { d.sample(watch) })
+	watched.Go(func() { d.reporter.sample(watch) })
 	defer func() {
 		unwatch()
 		watched.Wait()
 	}()
-	serveErrs := make(chan error, 2+d.sources.Len())
-	go func() { serveErrs <- d.ingest.Serve(ctx) }()
-	go func() { serveErrs <- d.admin.Serve() }()
-	d.sources.Run(ctx, serveErrs)
+	serveErrs := make(chan error, 2+d.inputs.sources.Len())
+	go func() { serveErrs <- d.inputs.ingest.Serve(ctx) }()
+	go func() { serveErrs <- d.outside.admin.Serve() }()
+	d.inputs.sources.Run(ctx, serveErrs)
 	service.ReleaseStartPages()
-	d.notifyState("READY=1")
+	d.outside.notifyState("READY=1")
 	watchdogCtx, stopWatchdog := context.WithCancel(context.WithoutCancel(ctx))
 	watchdogDone := make(chan struct{})
 	go func() {
 		defer close(watchdogDone)
-		d.notify.Watchdog(watchdogCtx, func() { d.Status(true) },
+		d.outside.notify.Watchdog(watchdogCtx, func() { d.reporter.Status(true) },
 			func(err error) { d.log.Warn("cannot ping the watchdog", "error", err) })
 	}()
-	stopChores, choresDone := d.startChores(ctx)
+	chores := d.startChores(ctx)
 	err := d.serve(ctx, serveErrs)
-	close(d.stopping)
-	d.notifyState("STOPPING=1")
-	timeout := d.config().ShutdownTimeout
-	d.log.Info("stopping", "timeout", timeout)
-	begun := time.Now()
-	if at := canceledAt.Load(); at != nil {
-		begun = *at // a reload in progress may have delayed the shutdown
-	}
-	exit := begun.Add(timeout)
-	wait := d.config().DeliverBeforeExit
-	delivers := wait > 0 && !errors.Is(err, errDrainLost)
-	countsRest := d.config().FailIfUndelivered
-	if delivers || countsRest {
-		d.sources.FinishFiles()
-	}
-	err = errors.Join(err, d.stopIntake(exit))
-	if delivers {
-		from := time.Now()
-		d.deliverRest(from.Add(wait), exit.Add(wait))
-		exit = exit.Add(time.Since(from))
-	} else if countsRest {
-		d.awaitFiles(begun.Add(timeout / 2)) // a full log never takes the last lines, and closing needs time too
-	}
-	err = errors.Join(err, d.sources.StopFiles(exit))
-	stopChores()
-	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), exit)
-	defer cancel()
-	left, failed := d.stop(limit)
-	err = errors.Join(err, failed)
-	select { // a read may hang
-	case <-choresDone:
-	case <-limit.Done():
-	}
+	close(d.reloader.stopping)
+	left, err = d.shutdown.run(ctx, err, canceledAt.Load(), chores)
 	stopWatchdog()
 	<-watchdogDone
-	if err == nil && left.any() && d.config().FailIfUndelivered {
+	if err == nil && left.any() && d.settings.config().FailIfUndelivered {
 		return ErrUndelivered
 	}
 	return err
 }
 
-// sample records the history until ctx is done.
-func (d *Daemon) sample(ctx context.Context) {
-	tick := time.NewTicker(history.Step)
-	defer tick.Stop()
-	failed := false
-	for now := time.Now(); ; {
-		st := d.Status(true)
-		err := d.trend.sample(&st, slices.ContainsFunc(st.Conditions, condition.Outage), now)
-		if err != nil && !failed {
-			d.log.Warn("cannot write the chart history", "error", err)
-		}
-		failed = err != nil
-		select {
-		case now = <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-	}
+// chores is the background work that goes on as long as the drains do.
+type chores struct {
+	stop func()
+	done <-chan struct{}
 }
 
-// startChores starts the background work that goes on as long as the drains do.
-func (d *Daemon) startChores(ctx context.Context) (stop func(), done <-chan struct{}) {
-	ctx, stop = context.WithCancel(context.WithoutCancel(ctx))
+func (d *Daemon) startChores(ctx context.Context) chores {
+	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { d.tend(ctx) })
-	if len(d.holds) == 0 {
-		for _, store := range d.removed {
-			wg.Go(func() { d.forward(ctx, store) })
+	wg.Go(func() { d.reclaimer.tend(ctx) })
+	if len(d.sinks.holds) == 0 {
+		for _, store := range d.sinks.removed {
+			wg.Go(func() { d.sinks.forward(ctx, store) })
 		}
 	}
-	wg.Go(func() { d.watch(ctx) })
-	wg.Go(func() { d.secrets.Run(ctx) })
-	for i, v := range d.deliveries {
+	wg.Go(func() { d.reporter.watch(ctx) })
+	wg.Go(func() { d.reloader.secrets.Run(ctx) })
+	for i, v := range d.sinks.deliveries {
 		wg.Go(func() { v.keepCensus(ctx) })
-		wg.Go(func() { d.skipOldest(ctx, i) })
+		wg.Go(func() { d.limits.skipOldest(ctx, i) })
 	}
 	ended := make(chan struct{})
 	go func() {
 		wg.Wait()
 		close(ended)
 	}()
-	return stop, ended
-}
-
-// notifyState reports state to the service manager. A failure is only logged.
-func (d *Daemon) notifyState(state string) {
-	if err := d.notify.Send(state); err != nil {
-		d.log.Warn("cannot notify the service manager", "state", state, "error", err)
-	}
+	return chores{stop: stop, done: ended}
 }
 
 // serve handles reload requests until ctx is done or a component fails.
@@ -451,104 +325,21 @@ func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 			return nil
 		case err := <-serveErrs:
 			return err
-		case err := <-d.lost:
+		case err := <-d.sinks.lost:
 			return err
 		case <-beat.Next():
-			if err := d.lookForKeys(); err != nil {
+			if err := d.keyStore.lookForKeys(); err != nil {
 				return err
 			}
-		case req := <-d.reloads:
-			res, err := d.reload()
-			d.noteReload(res, err)
+		case req := <-d.reloader.reloads:
+			res, err := d.reloader.reload()
+			d.settings.noteReload(res, err)
 			req.reply <- reloadReply{res, err}
 			if errors.Is(err, errDrainLost) {
 				return err
 			}
 		}
 	}
-}
-
-// stopIntake stops accepting records, and replies to those that were read.
-func (d *Daemon) stopIntake(deadline time.Time) error {
-	limit, cancel := context.WithDeadline(context.Background(), deadline)
-	defer cancel()
-	err := errors.Join(d.ingest.Shutdown(limit), d.sources.Stop(limit))
-	if err != nil {
-		d.log.Error("some producers did not get a reply before shutdown", "error", err)
-	}
-	return err
-}
-
-// stop shuts down the other components, and counts what is not delivered. Intake has stopped, so the
-// cursor and the log no longer change when they are closed.
-func (d *Daemon) stop(limit context.Context) (left remains, err error) {
-	for _, v := range d.deliveries {
-		v.cancel()
-	}
-	for _, v := range d.deliveries {
-		select {
-		case e := <-v.ended:
-			err = errors.Join(err, e)
-		case <-limit.Done():
-			v.log.Warn("a delivery did not finish in time; it will be retried at the next start")
-		}
-	}
-	quarantined := d.quarantined.unreadable(limit, d.data) // first, because its records move to the dead letters
-	left = d.remaining()
-	left.UnreadableSegments = quarantined
-	err = errors.Join(err, d.admin.Shutdown(limit))
-	if d.stopMetrics != nil {
-		if err := d.stopMetrics(limit); err != nil {
-			d.log.Warn("cannot send the final metrics", "error", err)
-		}
-	}
-	closed := make(chan error, 1)
-	go func() { closed <- d.release() }()
-	select {
-	case e := <-closed:
-		err = errors.Join(err, e)
-	case <-limit.Done():
-		err = errors.Join(err, errors.New("the log could not be closed in time; acked records are on disk"))
-	}
-	return left, err
-}
-
-// release closes everything that is open. It also works on a partly opened daemon.
-func (d *Daemon) release() error {
-	var errs []error
-	if d.admin != nil {
-		errs = append(errs, d.admin.Close())
-	}
-	if d.ingest != nil {
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel()
-		if err := d.ingest.Shutdown(ctx); err != nil && !errors.Is(err, context.Canceled) {
-			errs = append(errs, err)
-		}
-	}
-	errs = append(errs, d.sources.Close())
-	for _, v := range d.deliveries {
-		errs = append(errs, v.closeLetters())
-	}
-	if d.consumers != nil {
-		errs = append(errs, d.consumers.Close())
-	}
-	if d.wab != nil {
-		errs = append(errs, d.wab.Close())
-	}
-	for _, v := range d.deliveries {
-		errs = append(errs, v.closeSink())
-	}
-	for _, store := range d.removed {
-		errs = append(errs, store.Close())
-	}
-	if d.trend.history != nil {
-		errs = append(errs, d.trend.history.Close())
-	}
-	for _, dir := range d.dirs {
-		errs = append(errs, dir.Close())
-	}
-	return errors.Join(errs...)
 }
 
 func (d *Daemon) logStart() {
@@ -558,11 +349,11 @@ func (d *Daemon) logStart() {
 		}
 		return p
 	}
-	cfg := d.config()
+	cfg := d.settings.config()
 	d.log.Info("listening", "socket", unixsocket.Dialable(cfg.Socket.Path))
-	d.log.Info("data", "dir", abs(cfg.WAB.Dir), "backlog_records", d.Status(true).BacklogRecords)
+	d.log.Info("data", "dir", abs(cfg.WAB.Dir), "backlog_records", d.reporter.Status(true).BacklogRecords)
 	for i, s := range cfg.AllSinks() {
-		if d.holds[s.Name] != "" { // the status above has logged that
+		if d.sinks.holds[s.Name] != "" { // the status above has logged that
 			continue
 		}
 		attrs := []any{"sink", s.Type, "to", s.Target()}
@@ -570,12 +361,12 @@ func (d *Daemon) logStart() {
 			attrs = []any{"sink", s.Name, "type", s.Type, "to", s.Target()}
 		}
 		d.log.Info("delivering", attrs...)
-		if key := d.deliveries[i].identity(); key != "" {
+		if key := d.sinks.deliveries[i].identity(); key != "" {
 			d.log.Info("client identity; add it to the broker if the broker restricts access by key",
 				"fingerprint", key)
 		}
 	}
-	if addr := d.admin.Addr(); addr != "" {
+	if addr := d.outside.admin.Addr(); addr != "" {
 		d.log.Info("status", "page", "http://"+addr+"/", "command", "weir status")
 	}
 	d.log.Info("push a first record", "command", pushCommand(&cfg, abs(".")))

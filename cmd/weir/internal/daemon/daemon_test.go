@@ -224,13 +224,13 @@ func TestDeliverBeforeExitDoesNotWaitForTheLinger(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ticket, err := d.wab.Shards()[0].Append(weir.Durable, []byte("record"))
+	ticket, err := d.storage.wab.Shards()[0].Append(weir.Durable, []byte("record"))
 	if err := errors.Join(err, ticket.Wait()); err != nil {
 		t.Fatal(err)
 	}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
-	if err := d.Run(stopped); err != nil || d.remaining().records() != 0 {
-		t.Errorf("%d records remain; error: %v", d.remaining().records(), err)
+	if err := d.Run(stopped); err != nil || d.shutdown.remaining().records() != 0 {
+		t.Errorf("%d records remain; error: %v", d.shutdown.remaining().records(), err)
 	}
 }

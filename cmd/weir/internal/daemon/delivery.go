@@ -3,21 +3,16 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
-	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/order"
-	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -134,7 +129,7 @@ func (v *delivery) replace(sink sinks.Sink, opts drain.Options) error {
 		next, err = drain.New(v.shards, sink, v.dead, opts)
 	}
 	if err != nil {
-		v.ended <- nil // so that Daemon.stop does not block
+		v.ended <- nil // so that shutdown.stop does not block
 		return errors.Join(errDrainLost, err)
 	}
 	v.mu.Lock()
@@ -163,43 +158,6 @@ func (v *delivery) pause(yes bool) {
 	} else {
 		v.drain.Resume()
 	}
-}
-
-// endLinger implements admin.Options.EndLinger.
-func (d *Daemon) endLinger() {
-	for _, v := range d.deliveries {
-		v.mu.Lock()
-		v.drain.EndLinger()
-		v.mu.Unlock()
-	}
-}
-
-// setAside implements admin.Options.SetAside.
-func (d *Daemon) setAside(ctx context.Context, sink, prefix string) (ids []string, err error) {
-	prefix = strings.ToLower(strings.TrimPrefix(prefix, "sha256:"))
-	if len(prefix) < minIDDigits {
-		return nil, fmt.Errorf("give at least %d digits of the id that weir status names", minIDDigits)
-	}
-	for _, v := range d.deliveries {
-		v.mu.Lock()
-		current := v.drain
-		v.mu.Unlock()
-		for _, s := range current.Stats().Shards {
-			id := s.Blocking.ID
-			if sink != "" && sink != v.name || id == (record.ID{}) || !strings.HasPrefix(id.String(), "sha256:"+prefix) {
-				continue
-			}
-			if err := current.SetAside(ctx, id); err != nil {
-				return ids, err
-			}
-			v.log.Warn("an operator set a record aside", "shard", s.Shard, "id", id.String())
-			ids = append(ids, id.String())
-		}
-	}
-	if len(ids) == 0 {
-		return nil, fmt.Errorf("no record %q is in the way: weir status names those that are", prefix)
-	}
-	return ids, nil
 }
 
 // minIDDigits is the length of the shortest id prefix that setAside accepts.
@@ -318,162 +276,12 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 	}
 }
 
-func (d *Daemon) drainOptions(cfg config.Config, s *config.Sink, v *delivery) drain.Options {
-	o := cfg.DrainOf(s)
-	if o.Linger == 0 {
-		o.Linger = -1 // no linger; to the drain, zero means the default
-	}
-	o.SourceSet = v.sources
-	o.SpillBusyKeys = true
-	o.OpenRecord = d.records.ForFields()
-	o.Started, o.RetryAfterMax, o.StopTimeout = d.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
-	o.Observer = drain.Observer{
-		Changed: func(shard int, to drain.State, why string) {
-			v.log.Debug("delivery", "shard", shardLabel(shard), "state", to.String(), "why", why)
-			v.outages.changed(shard, to, why, time.Now())
-		},
-		DeadLettered: func(shard, n int, reason string) {
-			v.log.Warn("records were dead-lettered", "shard", shardLabel(shard), "records", n, "reason", reason)
-		},
-		Parked: func(shard, n int, reason string) {
-			v.log.Warn("records were parked and will be retried", "shard", shardLabel(shard), "records", n,
-				"reason", reason)
-		},
-		Warned: func(shard int, reason string) {
-			v.log.Warn("the endpoint accepted a request with a warning", "shard", shardLabel(shard), "reason", reason)
-		},
-		ItemsDiscarded: func(shard, n int, reason string) {
-			v.account.Count(tally.Items, uint64(n))
-			v.log.Warn("the endpoint discarded items of a request that it accepted", "shard", shardLabel(shard),
-				"items", n, "reason", reason)
-		},
-		Panicked: func(shard int, inSink bool, value any, stack []byte) {
-			v.log.Error("recovered from a panic in delivery",
-				"shard", shardLabel(shard), "in_sink", inSink, "value", value,
-				"stack", string(stack))
-		},
-	}
-	return o
-}
-
 // shardLabel returns the log attribute for a shard. The drain uses -1 for requeued dead letters.
 func shardLabel(shard int) any {
 	if shard < 0 {
 		return "parked and requeued records"
 	}
 	return shard
-}
-
-const (
-	// outageLogDelay is how long retries continue before they are logged. Other failure states are
-	// logged immediately.
-	outageLogDelay = 5 * time.Second
-	// outageLogInterval is how often an ongoing outage is logged.
-	outageLogInterval = 5 * time.Minute
-	// outageChangeInterval is the minimum time between a log line and one about a state change in
-	// the same outage.
-	outageChangeInterval = time.Minute
-	// outageRecoveryTime is how long delivery must work after retries for the outage to be over. A
-	// failure within that time belongs to the same outage.
-	outageRecoveryTime = 10 * time.Second
-)
-
-// outages logs delivery outages: when one begins, every few minutes while it lasts, and when it
-// ends. It is safe for concurrent use.
-type outages struct {
-	log *slog.Logger
-	// why returns the last error of a shard's delivery.
-	why func(shard int) string
-
-	mu     sync.Mutex
-	shards map[int]*outage // guarded by mu
-}
-
-type outage struct {
-	state    drain.State // the most recent failure state
-	since    time.Time
-	until    time.Time // when delivery recovered; zero while it is failing
-	loggedAt time.Time // when it was last logged; zero if it has not been
-}
-
-func newOutages(log *slog.Logger, why func(shard int) string) *outages {
-	return &outages{log: log, why: why, shards: map[int]*outage{}}
-}
-
-// isFailing reports whether s is a failure state.
-func isFailing(s drain.State) bool {
-	return s != drain.Idle && s != drain.Delivering && s != drain.Paused
-}
-
-// changed records a shard's new delivery state and the reason for it.
-func (o *outages) changed(shard int, to drain.State, why string, now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	s := o.shards[shard]
-	switch {
-	case to == drain.Paused: // it ends the failures, but is no recovery
-		delete(o.shards, shard)
-		return
-	case s == nil && !isFailing(to):
-		return
-	case s == nil:
-		s = &outage{state: to, since: now}
-		o.shards[shard] = s
-	case !isFailing(to):
-		if s.until.IsZero() {
-			s.until = now
-		}
-	default:
-		if s.state != to && now.Sub(s.loggedAt) >= outageChangeInterval {
-			s.loggedAt = time.Time{}
-		}
-		s.state, s.until = to, time.Time{}
-	}
-	o.logLocked(shard, s, now, func() string { return why })
-}
-
-// poll writes the log lines that have become due.
-func (o *outages) poll(now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for shard, s := range o.shards {
-		o.logLocked(shard, s, now, func() string { return o.why(shard) })
-	}
-}
-
-func (o *outages) logLocked(shard int, s *outage, now time.Time, why func() string) {
-	retrying := s.state == drain.Retrying
-	attrs := []any{"shard", shardLabel(shard), "state", s.state.String(), "since", s.since.Format(time.RFC3339)}
-	switch {
-	case !s.until.IsZero():
-		if retrying && now.Sub(s.until) < outageRecoveryTime {
-			return
-		}
-		delete(o.shards, shard)
-		if !s.loggedAt.IsZero() {
-			o.log.Info("delivery recovered", "shard", shardLabel(shard), "since", s.until.Format(time.RFC3339),
-				"failed_for", s.until.Sub(s.since).Round(time.Second))
-		}
-	case s.loggedAt.IsZero() && (!retrying || now.Sub(s.since) >= outageLogDelay):
-		s.loggedAt = now
-		o.log.Warn("delivery is failing", append(attrs, "why", why())...)
-	case !s.loggedAt.IsZero() && now.Sub(s.loggedAt) >= outageLogInterval:
-		s.loggedAt = now
-		o.log.Warn("delivery is still failing",
-			append(attrs, "for", now.Sub(s.since).Round(time.Second), "why", why())...)
-	}
-}
-
-// run polls until ctx is done.
-func (o *outages) run(ctx context.Context) {
-	for {
-		select {
-		case now := <-beat.Next():
-			o.poll(now)
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // tellBacklog lets a sink report to its hub how many records wait here.

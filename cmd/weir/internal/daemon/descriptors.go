@@ -14,8 +14,8 @@ const reservedFiles = 256
 // reserveDescriptors ensures that producers can open all their connections, whatever the admin
 // server's clients do. If the descriptor limit is too low, it lowers the producers' limit to fit
 // and logs a warning.
-func (d *Daemon) reserveDescriptors(cfg config.Config) error {
-	d.maxProducers = cfg.Socket.MaxConnections
+func (ins *inputs) reserveDescriptors(cfg config.Config) error {
+	ins.maxProducers = cfg.Socket.MaxConnections
 	limit, err := service.Descriptors()
 	if err != nil {
 		return err
@@ -41,8 +41,8 @@ func (d *Daemon) reserveDescriptors(cfg config.Config) error {
 		return fmt.Errorf("the open file limit is %d, but weir needs %d plus one per producer: %s", limit, others,
 			remedy)
 	}
-	d.log.Warn("reduced socket.max_connections to fit the open file limit: "+remedy,
+	ins.log.Warn("reduced socket.max_connections to fit the open file limit: "+remedy,
 		"limit", limit, "needed", others+cfg.Socket.MaxConnections, "max_connections", left)
-	d.maxProducers = left
+	ins.maxProducers = left
 	return nil
 }

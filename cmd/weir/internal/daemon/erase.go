@@ -22,46 +22,56 @@ import (
 // eraseRetryInterval is how often an erasure hurries the deliveries, or tries again to rewrite a dead-letter queue.
 const eraseRetryInterval = 100 * time.Millisecond
 
+// eraser deletes the bytes of the records that every sink is done with.
+type eraser struct {
+	loggers
+	settings *settings
+	storage  *storage
+	sinks    *sinkSet
+
+	erasing sync.Mutex // held by erase
+}
+
 // erase implements admin.Options.Erase.
-func (d *Daemon) erase(ctx context.Context, until time.Time, wait time.Duration) error {
-	d.erasing.Lock()
-	defer d.erasing.Unlock()
-	unlock, err := inventory.LockForErasure(d.config().WAB.Dir)
+func (er *eraser) erase(ctx context.Context, until time.Time, wait time.Duration) error {
+	er.erasing.Lock()
+	defer er.erasing.Unlock()
+	unlock, err := inventory.LockForErasure(er.settings.config().WAB.Dir)
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	var left []error
 	began := time.Now()
-	if err := d.eraseLog(ctx, until, wait); errors.Is(err, context.DeadlineExceeded) {
+	if err := er.eraseLog(ctx, until, wait); errors.Is(err, context.DeadlineExceeded) {
 		left = append(left, fmt.Errorf("the log keeps the segments with records that a sink has yet to get, after "+
 			"waiting for %s: restore delivery, then run weir erase again", units.FormatDuration(wait)))
 	} else {
 		left = append(left, err)
 	}
 	// The queues come second, because a record may move there from the log.
-	for _, store := range d.letters() {
+	for _, store := range er.sinks.letters() {
 		left = append(left, awaitSpilled(ctx, store, cmp.Or(until, began), began.Add(wait)))
-		left = append(left, d.eraseLetters(ctx, store, wait))
+		left = append(left, er.eraseLetters(ctx, store, wait))
 	}
-	left = append(left, d.findUnmanaged())
-	if kept, _ := d.data.ReadDir(quarantine.Dir); len(kept) > 0 {
+	left = append(left, er.findUnmanaged())
+	if kept, _ := er.storage.data.ReadDir(quarantine.Dir); len(kept) > 0 {
 		left = append(left, fmt.Errorf("%s/ has copies of damaged or unreadable data, which may hold any record: see "+
 			"weir quarantine list, and delete the files that you no longer need. Keep those that end in .segment, "+
 			"which have undelivered records", quarantine.Dir))
 	}
 	err = errors.Join(left...)
-	d.unlimited.Warn("an operator erased delivered and dropped records", "until", describeUntil(until),
+	er.unlimited.Warn("an operator erased delivered and dropped records", "until", describeUntil(until),
 		"complete", err == nil)
 	return err
 }
 
 // findUnmanaged names the directories with records that the daemon does not have open.
-func (d *Daemon) findUnmanaged() error {
-	entries, err := d.data.ReadDir(".")
+func (er *eraser) findUnmanaged() error {
+	entries, err := er.storage.data.ReadDir(".")
 	for _, e := range entries {
 		sink, isQueue := config.ParseDeadLetterDir(e.Name)
-		isOpen := slices.ContainsFunc(d.letters(), func(s admin.LetterStore) bool { return s.Sink == sink })
+		isOpen := slices.ContainsFunc(er.sinks.letters(), func(s admin.LetterStore) bool { return s.Sink == sink })
 		switch {
 		case isQueue && isOpen:
 		case strings.HasPrefix(e.Name, config.DeadLetterDir(config.DefaultName)) && e.Mode.IsDir():
@@ -82,18 +92,18 @@ func describeUntil(until time.Time) string {
 	return until.Format(time.RFC3339)
 }
 
-func (d *Daemon) eraseLog(ctx context.Context, until time.Time, wait time.Duration) error {
+func (er *eraser) eraseLog(ctx context.Context, until time.Time, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	var hurrying sync.WaitGroup
 	defer hurrying.Wait()
 	defer cancel()
 	hurrying.Go(func() {
 		for pause(ctx, eraseRetryInterval) {
-			d.endLinger()
-			_ = d.storeCursors() // the log reports the failure
+			er.sinks.endLinger()
+			_ = er.sinks.storeCursors() // the log reports the failure
 		}
 	})
-	return d.wab.Erase(ctx, until)
+	return er.storage.wab.Erase(ctx, until)
 }
 
 // awaitSpilled waits for the backlog that busy order keys have spilled, as eraseLog does for that in the log.
@@ -119,16 +129,16 @@ func awaitSpilled(ctx context.Context, store admin.LetterStore, until, deadline 
 }
 
 // eraseLetters replaces every file of a dead-letter queue, so that only the records in the queue are left.
-func (d *Daemon) eraseLetters(ctx context.Context, store admin.LetterStore, wait time.Duration) error {
+func (er *eraser) eraseLetters(ctx context.Context, store admin.LetterStore, wait time.Duration) error {
 	dir := config.DeadLetterDir(store.Sink)
-	old, err := d.letterFiles(dir)
+	old, err := er.letterFiles(dir)
 	deadline := time.Now().Add(wait)
 	for err == nil && len(old) > 0 {
 		if err = store.Rewrite(ctx); err != nil {
 			break
 		}
 		var now []string
-		now, err = d.letterFiles(dir)
+		now, err = er.letterFiles(dir)
 		old = slices.DeleteFunc(old, func(name string) bool {
 			return !slices.ContainsFunc(now, func(n string) bool { return strings.HasPrefix(n, name) }) // or renamed
 		})
@@ -144,8 +154,8 @@ func (d *Daemon) eraseLetters(ctx context.Context, store admin.LetterStore, wait
 	return nil
 }
 
-func (d *Daemon) letterFiles(dir string) (names []string, err error) {
-	entries, err := d.data.ReadDir(dir)
+func (er *eraser) letterFiles(dir string) (names []string, err error) {
+	entries, err := er.storage.data.ReadDir(dir)
 	for _, e := range entries {
 		if strings.HasPrefix(e.Name, "letters_") {
 			names = append(names, e.Name)

@@ -82,7 +82,7 @@ func (r *erasureRig) wantOnDisk(text string, want bool) {
 
 func (r *erasureRig) wantIncomplete(wait time.Duration, reason string) {
 	r.t.Helper()
-	if err := r.erase(r.t.Context(), time.Time{}, wait); err == nil || !strings.Contains(err.Error(), reason) {
+	if err := r.eraser.erase(r.t.Context(), time.Time{}, wait); err == nil || !strings.Contains(err.Error(), reason) {
 		r.t.Errorf("got %v, want %q", err, reason)
 	}
 }
@@ -97,7 +97,7 @@ func TestErasureCoversTheLogAndTheQueueOfEverySink(t *testing.T) {
 		l.ID = record.ComputeID(l.Segment, l.Index, l.Payload)
 		return l
 	}
-	for _, queue := range r.letters() {
+	for _, queue := range r.sinks.letters() {
 		dropped := letter("dropped by " + queue.Sink)
 		r.must(queue.Add(t.Context(), dropped, letter("kept by "+queue.Sink)))
 		_, err := queue.Drop(t.Context(), dropped.ID)
@@ -105,11 +105,11 @@ func TestErasureCoversTheLogAndTheQueueOfEverySink(t *testing.T) {
 		r.wantOnDisk("dropped by "+queue.Sink, true)
 	}
 
-	r.must(r.erase(t.Context(), time.Unix(1, 0), launch.Timeout))
+	r.must(r.eraser.erase(t.Context(), time.Unix(1, 0), launch.Timeout))
 	r.wantOnDisk("pushed record", true)
 	r.wantOnDisk("dropped by", false)
 
-	r.must(r.erase(t.Context(), time.Time{}, launch.Timeout))
+	r.must(r.eraser.erase(t.Context(), time.Time{}, launch.Timeout))
 	r.wantOnDisk("pushed record", false)
 	r.wantOnDisk("kept by first", true)
 	r.wantOnDisk("kept by second", true)

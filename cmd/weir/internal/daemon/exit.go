@@ -29,18 +29,18 @@ const (
 
 // deliverRest waits until the tailed files are read and the sinks that are not paused have everything, or until the
 // deadline. No other records arrive any more.
-func (d *Daemon) deliverRest(deadline, exit time.Time) {
-	d.log.Info("delivering before exit", "records", d.remaining().records(), "for_at_most",
+func (sd *shutdown) deliverRest(deadline, exit time.Time) {
+	sd.log.Info("delivering before exit", "records", sd.remaining().records(), "for_at_most",
 		time.Until(deadline).Round(time.Second))
-	d.notifyState(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", time.Until(exit).Microseconds()))
-	for _, v := range d.deliveries {
+	sd.outside.notifyState(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", time.Until(exit).Microseconds()))
+	for _, v := range sd.sinks.deliveries {
 		v.drain.Flush()
 	}
 	interval := min(exitRetryInterval, time.Until(deadline)/exitRetries)
 	var retryAt time.Time
-	for now := time.Now(); now.Before(deadline) && d.hasWork(); now = time.Now() {
+	for now := time.Now(); now.Before(deadline) && sd.hasWork(); now = time.Now() {
 		if !now.Before(retryAt) { // a hold or a backoff may be longer than the time that is left
-			for _, v := range d.deliveries {
+			for _, v := range sd.sinks.deliveries {
 				v.drain.RetryNow()
 			}
 			retryAt = now.Add(interval)
@@ -50,22 +50,23 @@ func (d *Daemon) deliverRest(deadline, exit time.Time) {
 }
 
 // awaitFiles waits until the tailed files are read, or until the deadline.
-func (d *Daemon) awaitFiles(deadline time.Time) {
-	for d.sources.ReadsFiles() && time.Now().Before(deadline) {
+func (sd *shutdown) awaitFiles(deadline time.Time) {
+	for sd.inputs.sources.ReadsFiles() && time.Now().Before(deadline) {
 		time.Sleep(exitPollInterval)
 	}
 }
 
 // hasWork asks the deliveries last, because all other records go to them.
-func (d *Daemon) hasWork() bool {
-	if d.sources.ReadsFiles() || !d.quarantined.reread.Load() {
+func (sd *shutdown) hasWork() bool {
+	if sd.inputs.sources.ReadsFiles() || !sd.reclaimer.quarantined.reread.Load() {
 		return true
 	}
 	handsOver := func(store admin.LetterStore) bool {
 		st := store.Stats()
-		return st.Parked+st.Requeued > 0 && len(d.holds) == 0
+		return st.Parked+st.Requeued > 0 && len(sd.sinks.holds) == 0
 	}
-	return slices.ContainsFunc(d.removed, handsOver) || slices.ContainsFunc(d.deliveries, (*delivery).hasWork)
+	return slices.ContainsFunc(sd.sinks.removed, handsOver) ||
+		slices.ContainsFunc(sd.sinks.deliveries, (*delivery).hasWork)
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
@@ -92,19 +93,19 @@ func (r remains) any() bool { return r.AtExit() != completion.Complete }
 func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
 
 // remaining leaves out the quarantine. It does no I/O, so it works on a disk that hangs.
-func (d *Daemon) remaining() (r remains) {
-	r.UnreadBytes, r.UnreadablePaths = d.sources.UnreadFiles()
-	for _, s := range d.wab.Shards() {
+func (sd *shutdown) remaining() (r remains) {
+	r.UnreadBytes, r.UnreadablePaths = sd.inputs.sources.UnreadFiles()
+	for _, s := range sd.storage.wab.Shards() {
 		r.Backlog += s.Stats().BacklogRecords
 	}
-	for _, store := range d.letters() {
+	for _, store := range sd.sinks.letters() {
 		queue := store.Stats()
 		r.Backlog += queue.Backlog.Letters
 		r.AddQueue(lettersStatus(admin.WithoutBacklog(queue)), store.Removed)
 	}
-	r.MissingKeys = len(d.codec.Missing())
+	r.MissingKeys = len(sd.storage.codec.Missing())
 	bySink := map[string]account.Losses{}
-	for _, v := range d.deliveries {
+	for _, v := range sd.sinks.deliveries {
 		_, losses := v.account.Balance(nil)
 		bySink[v.name] = losses
 		r.lost += losses.Records()
@@ -116,7 +117,7 @@ func (d *Daemon) remaining() (r remains) {
 }
 
 // logStopped writes the daemon's last line.
-func (d *Daemon) logStopped(r remains) {
+func (sd *shutdown) logStopped(r remains) {
 	attrs := []any{"records_remaining", r.records(), "dead_letters", r.Dead}
 	addIfAny := func(key string, n int64) {
 		if n > 0 {
@@ -133,11 +134,11 @@ func (d *Daemon) logStopped(r remains) {
 		attrs = append(attrs, "losses", strings.Join(r.Losses, ","))
 	}
 	level := slog.LevelInfo
-	switch cfg := d.config(); {
+	switch cfg := sd.settings.config(); {
 	case r.any() && cfg.FailIfUndelivered:
 		level = slog.LevelError
 	case r.any() && cfg.DeliverBeforeExit > 0, len(r.Losses) > 0:
 		level = slog.LevelWarn
 	}
-	d.unlimited.Log(context.Background(), level, "stopped", attrs...)
+	sd.unlimited.Log(context.Background(), level, "stopped", attrs...)
 }

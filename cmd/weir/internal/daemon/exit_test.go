@@ -86,12 +86,12 @@ func startExitRig(t *testing.T, status int, header http.Header, settings ...stri
 
 // pushUntilPause stores a record, and waits until the drain has begun a pause.
 func (r *exitRig) pushUntilPause() {
-	ticket, err := r.daemon.wab.Shards()[0].Append(weir.Durable, []byte(`{"n":1}`))
+	ticket, err := r.daemon.storage.wab.Shards()[0].Append(weir.Durable, []byte(`{"n":1}`))
 	if err := errors.Join(err, ticket.Wait()); err != nil {
 		r.t.Fatal(err)
 	}
 	launchtest.Until(r.t, "a pause", func() bool {
-		return r.daemon.deliveries[0].stats().Shards[0].NextAttempt.After(time.Now())
+		return r.daemon.sinks.deliveries[0].stats().Shards[0].NextAttempt.After(time.Now())
 	})
 }
 
@@ -143,7 +143,7 @@ func TestDeliverBeforeExitReadsTailedFiles(t *testing.T) {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := r.daemon.sources.ScanFiles(t.Context()); err != nil {
+		if err := r.daemon.inputs.sources.ScanFiles(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		line, err := r.exit()
@@ -160,7 +160,7 @@ func TestDeliverBeforeExitReadsTailedFiles(t *testing.T) {
 
 func TestHostnameReplacesTheMachinesName(t *testing.T) {
 	r := startExitRig(t, http.StatusOK, nil, "hostname", "node-7", "sink.http.preset", "loki", "sink.http.format", "")
-	ticket, err := r.daemon.wab.Shards()[0].Append(weir.Durable, []byte("line"))
+	ticket, err := r.daemon.storage.wab.Shards()[0].Append(weir.Durable, []byte("line"))
 	if err := errors.Join(err, ticket.Wait()); err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +174,7 @@ func TestFailIfUndeliveredAloneCountsTheLastLines(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "new", "job.log")
 	r := startExitRig(t, http.StatusNotFound, nil, "source.file.paths", path, "deliver_before_exit", "0s",
 		"fail_if_undelivered", "true")
-	err := errors.Join(r.daemon.sources.ScanFiles(t.Context()), os.Mkdir(filepath.Dir(path), 0o700),
+	err := errors.Join(r.daemon.inputs.sources.ScanFiles(t.Context()), os.Mkdir(filepath.Dir(path), 0o700),
 		os.WriteFile(path, []byte("{}\n"), 0o600))
 	if err != nil {
 		t.Fatal(err)

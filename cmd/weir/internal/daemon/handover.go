@@ -40,8 +40,8 @@ func pause(ctx context.Context, d time.Duration) bool {
 
 // requeue durably gives each letter to the sinks that take its source. If wait is set, it waits for
 // space in their stores.
-func (d *Daemon) requeue(ctx context.Context, letters []deadletter.Letter, wait bool) error {
-	for _, v := range d.deliveries {
+func (set *sinkSet) requeue(ctx context.Context, letters []deadletter.Letter, wait bool) error {
+	for _, v := range set.deliveries {
 		own := slices.DeleteFunc(slices.Clone(letters),
 			func(l deadletter.Letter) bool { return !v.sources.Has(l.Source) })
 		for len(own) > 0 {
@@ -82,7 +82,7 @@ func (v *delivery) requeueSome(ctx context.Context, letters []deadletter.Letter)
 
 // handOver moves the parked and requeued letters for which leaves is true from a store to the sinks
 // that take their source, and returns their number.
-func (d *Daemon) handOver(ctx context.Context, from *deadletter.Store, leaves func(record.Source) bool, wait bool,
+func (set *sinkSet) handOver(ctx context.Context, from *deadletter.Store, leaves func(record.Source) bool, wait bool,
 ) (moved int, err error) {
 	for refs := from.Waiting(func(deadletter.Ref, *deadletter.Letter) bool { return true }); len(refs) > 0; {
 		read, unread := from.ReadWaiting(refs[:min(len(refs), handOverRecords)], handOverBytes)
@@ -94,10 +94,10 @@ func (d *Daemon) handOver(ctx context.Context, from *deadletter.Store, leaves fu
 				letters, ids = append(letters, *l), append(ids, l.ID)
 			}
 		}
-		if err := d.requeue(ctx, letters, wait); err != nil {
+		if err := set.requeue(ctx, letters, wait); err != nil {
 			return moved, err
 		}
-		d.countMoved(from, letters)
+		set.countMoved(from, letters)
 		if err := from.Delivered(ctx, ids...); err != nil {
 			return moved, err
 		}
@@ -107,12 +107,12 @@ func (d *Daemon) handOver(ctx context.Context, from *deadletter.Store, leaves fu
 }
 
 // countMoved takes letters out of the balance of the sink whose store they leave, if it is still configured.
-func (d *Daemon) countMoved(from *deadletter.Store, letters []deadletter.Letter) {
+func (set *sinkSet) countMoved(from *deadletter.Store, letters []deadletter.Letter) {
 	var moved []record.Coordinate
 	for i := range letters {
 		moved = append(moved, letters[i].Coordinate)
 	}
-	for _, v := range d.deliveries {
+	for _, v := range set.deliveries {
 		if v.dead == from {
 			v.account.Leaving(tally.Moved, moved)
 		}
@@ -121,12 +121,12 @@ func (d *Daemon) countMoved(from *deadletter.Store, letters []deadletter.Letter)
 
 // rerouteLetters hands over the letters that wait for a sink that no longer takes their source. The
 // drains are not running yet. A letter that cannot be moved is delivered to the sink that has it.
-func (d *Daemon) rerouteLetters() {
-	for _, v := range d.deliveries {
+func (set *sinkSet) rerouteLetters() {
+	for _, v := range set.deliveries {
 		if v.sources.All() {
 			continue
 		}
-		n, err := d.handOver(context.Background(), v.dead,
+		n, err := set.handOver(context.Background(), v.dead,
 			func(s record.Source) bool { return !v.sources.Has(s) }, false)
 		if n > 0 {
 			v.log.Info("gave parked and requeued records to the sinks that take their source", "letters", n)
@@ -138,22 +138,22 @@ func (d *Daemon) rerouteLetters() {
 }
 
 // openRemoved opens the dead letters of the sinks that are no longer configured.
-func (d *Daemon) openRemoved(cfg config.Config) error {
-	entries, err := d.data.ReadDir(".")
+func (set *sinkSet) openRemoved(cfg config.Config) error {
+	entries, err := set.storage.data.ReadDir(".")
 	for _, e := range entries {
 		name, ok := config.ParseDeadLetterDir(e.Name)
 		if !ok || !e.Mode.IsDir() || cfg.HasSink(name) {
 			continue
 		}
-		store, err := d.openDeadLetters(cfg, filepath.Join(cfg.WAB.Dir, e.Name))
+		store, err := set.storage.openDeadLetters(cfg, filepath.Join(cfg.WAB.Dir, e.Name))
 		if err != nil {
-			d.unlimited.Warn("cannot read the dead letters of a removed sink", "sink", name, "error", err)
+			set.unlimited.Warn("cannot read the dead letters of a removed sink", "sink", name, "error", err)
 			continue
 		}
-		d.removed = append(d.removed, admin.LetterStore{Sink: name, Store: store, Removed: true})
-		if st := store.Stats(); st.Letters > 0 && len(d.holds) == 0 {
-			d.unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks that "+
-				"take their source", "sink", name, "letters", st.Letters, "final", st.Letters-st.Parked-st.Requeued,
+		set.removed = append(set.removed, admin.LetterStore{Sink: name, Store: store, Removed: true})
+		if st := store.Stats(); st.Letters > 0 && len(set.holds) == 0 {
+			set.unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks "+
+				"that take their source", "sink", name, "letters", st.Letters, "final", st.Letters-st.Parked-st.Requeued,
 				"command", "weir deadletter list --sink-name "+name)
 		}
 	}
@@ -161,15 +161,15 @@ func (d *Daemon) openRemoved(cfg config.Config) error {
 }
 
 // forward hands over the letters of a removed sink as they are requeued, until ctx is done.
-func (d *Daemon) forward(ctx context.Context, from admin.LetterStore) {
+func (set *sinkSet) forward(ctx context.Context, from admin.LetterStore) {
 	for version := uint64(0); ; {
-		n, err := d.handOver(ctx, from.Store, func(record.Source) bool { return true }, true)
+		n, err := set.handOver(ctx, from.Store, func(record.Source) bool { return true }, true)
 		if n > 0 {
-			d.log.Info("gave the letters of a removed sink to the sinks that take their source", "sink", from.Sink,
+			set.log.Info("gave the letters of a removed sink to the sinks that take their source", "sink", from.Sink,
 				"letters", n)
 		}
 		if err != nil && ctx.Err() == nil {
-			d.log.Warn("cannot hand over the letters of a removed sink; retrying", "sink", from.Sink, "error", err)
+			set.log.Warn("cannot hand over the letters of a removed sink; retrying", "sink", from.Sink, "error", err)
 			pause(ctx, retryInterval)
 		} else if version, err = from.WaitRequeued(ctx, version); err != nil {
 			return

@@ -41,9 +41,15 @@ func daemonWith(t *testing.T, store *deadletter.Store) *Daemon {
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := slog.New(slog.DiscardHandler)
-	d := &Daemon{log: log, wab: records, deliveries: []*delivery{{dead: store, log: log}}}
-	d.openAccount(d.deliveries[0], config.LogCursor, nil)
+	return daemonOn(records, store)
+}
+
+// daemonOn returns a daemon with one sink, which has an account and no drain.
+func daemonOn(records *wab.Log, store *deadletter.Store) *Daemon {
+	d := connect(Options{Log: slog.New(slog.DiscardHandler)})
+	d.storage.wab = records
+	d.sinks.deliveries = []*delivery{{dead: store, log: d.log}}
+	d.sinks.openAccount(d.sinks.deliveries[0], config.LogCursor, nil)
 	return d
 }
 
@@ -67,8 +73,8 @@ func TestALetterLeavesItsStoreOnlyOnceAnotherHasIt(t *testing.T) {
 				}
 				from := storeWith(t, vfstest.NewDisk(), parked)
 				d := daemonWith(t, heir)
-				defer d.wab.Close()
-				_, err = d.handOver(context.Background(), from, func(record.Source) bool { return true }, false)
+				defer d.storage.wab.Close()
+				_, err = d.sinks.handOver(context.Background(), from, func(record.Source) bool { return true }, false)
 				left, arrived := from.Stats().Letters == 0, heir.Stats().Requeued == 1
 				if left != (err == nil) || left && !arrived {
 					t.Errorf("left: %t, arrived: %t, error: %v", left, arrived, err)
@@ -94,14 +100,14 @@ func TestSkippedRecordsLeaveTheQuarantineOnlyOnceASinkHasThem(t *testing.T) {
 	store := storeWith(t, faults)
 	defer store.Close()
 	d := daemonWith(t, store)
-	defer d.wab.Close()
-	d.data = data
-	if d.codec, err = segment.NewCodec(false, key); err != nil {
+	defer d.storage.wab.Close()
+	d.storage.data = data
+	if d.storage.codec, err = segment.NewCodec(false, key); err != nil {
 		t.Fatal(err)
 	}
 	faults.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: syscall.EIO})
 	for _, want := range []int64{0, 2} {
-		d.reclaim(t.Context())
+		d.reclaimer.reclaim(t.Context())
 		if got := store.Stats().Requeued; got != want {
 			t.Errorf("%d records are requeued, want %d", got, want)
 		}
@@ -118,7 +124,7 @@ func TestANewKeySealsTheActiveSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 	push := func() string {
-		ticket, err := d.wab.Shards()[0].Append(record.Durable, []byte("record"))
+		ticket, err := d.storage.wab.Shards()[0].Append(record.Durable, []byte("record"))
 		if err := errors.Join(err, ticket.Wait()); err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +132,7 @@ func TestANewKeySealsTheActiveSegment(t *testing.T) {
 		return address
 	}
 	before := push()
-	err = d.useKeys([][]byte{bytes.Repeat([]byte{1}, segment.KeyBytes), make([]byte, segment.KeyBytes)})
+	err = d.keyStore.useKeys([][]byte{bytes.Repeat([]byte{1}, segment.KeyBytes), make([]byte, segment.KeyBytes)})
 	if err != nil || push() == before {
 		t.Errorf("%s is still active; error: %v", before, err)
 	}
@@ -135,7 +141,7 @@ func TestANewKeySealsTheActiveSegment(t *testing.T) {
 	if err := d.Run(stopped); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.seal(); !errors.Is(err, wab.ErrClosed) {
+	if err := d.storage.seal(); !errors.Is(err, wab.ErrClosed) {
 		t.Errorf("sealing a closed log: %v", err)
 	}
 }
@@ -154,10 +160,10 @@ func TestALetterOfARemovedSinkIsHandedOverWheneverItIsRequeued(t *testing.T) {
 		defer removed.Close()
 		defer heir.Close()
 		d := daemonWith(t, heir)
-		defer d.wab.Close()
+		defer d.storage.wab.Close()
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go d.forward(ctx, admin.LetterStore{Sink: "old", Store: removed, Removed: true})
+		go d.sinks.forward(ctx, admin.LetterStore{Sink: "old", Store: removed, Removed: true})
 		for i, l := range letters {
 			synctest.Wait()
 			if _, err := removed.Requeue(ctx, l.ID); err != nil {

@@ -23,29 +23,29 @@ func (v *delivery) watchContentType(s *config.Sink, sink sinks.Sink) sinks.Sink 
 }
 
 // logHints logs what the configuration alone shows about each sink.
-func (d *Daemon) logHints(cfg *config.Config) {
+func (set *sinkSet) logHints(cfg *config.Config) {
 	for _, s := range cfg.AllSinks() {
 		for _, text := range s.Proxies() {
-			d.unlimited.Info(text, "sink", s.Name)
+			set.unlimited.Info(text, "sink", s.Name)
 		}
 		for _, hint := range cfg.Hints(s) {
-			d.unlimited.Warn("a sink may not deliver as intended", "sink", s.Name, "hint", hint)
+			set.unlimited.Warn("a sink may not deliver as intended", "sink", s.Name, "hint", hint)
 		}
 	}
 }
 
 // hints returns admin.SinkState.Hints.
-func (d *Daemon) hints(s *config.Sink, v *delivery) (all []string) {
+func (rp *reporter) hints(s *config.Sink, v *delivery) (all []string) {
 	if s.LacksContentType() && v.sentJSON.Load() {
 		all = append(all, contenttype.Unset+", then run: weir reload")
 	}
-	if advice := s.MissingType(); advice != "" && d.holds[s.Name] == "" {
+	if advice := s.MissingType(); advice != "" && rp.sinks.holds[s.Name] == "" {
 		all = append(all, advice)
 	}
-	cfg := d.config()
+	cfg := rp.settings.config()
 	all = append(all, cfg.Hints(s)...)
-	if s.Unchosen() && d.unreadConfig != "" {
-		all = append(all, "No sink is chosen, and "+d.unreadConfig)
+	if s.Unchosen() && rp.unreadConfig != "" {
+		all = append(all, "No sink is chosen, and "+rp.unreadConfig)
 	}
 	return all
 }

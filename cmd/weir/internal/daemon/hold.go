@@ -16,13 +16,14 @@ import (
 // cursors and dead letters of the previous sinks in place, so that they continue where they stopped.
 
 // findHolds returns the reason for each held sink, by its name.
-func (d *Daemon) findHolds(cfg *config.Config) map[string]string {
+func (set *sinkSet) findHolds(cfg *config.Config) map[string]string {
 	logHasRecords := func() bool {
-		return slices.ContainsFunc(d.wab.Shards(), func(s *wab.Shard) bool { return s.Stats().BacklogRecords > 0 })
+		hasBacklog := func(s *wab.Shard) bool { return s.Stats().BacklogRecords > 0 }
+		return slices.ContainsFunc(set.storage.wab.Shards(), hasBacklog)
 	}
 	holds := map[string]string{}
 	for _, s := range cfg.AllSinks() {
-		if reason := inventory.Hold(d.data, d.codec, cfg, s, logHasRecords); reason != "" {
+		if reason := inventory.Hold(set.storage.data, set.storage.codec, cfg, s, logHasRecords); reason != "" {
 			holds[s.Name] = reason
 		}
 	}
@@ -30,16 +31,16 @@ func (d *Daemon) findHolds(cfg *config.Config) map[string]string {
 }
 
 // rememberSink only logs a failure, because weir must start on a full disk.
-func (d *Daemon) rememberSink(cfg *config.Config) {
-	usesDefaultFile := len(d.holds) == 0 && slices.ContainsFunc(cfg.AllSinks(), cfg.WritesDefaultFile)
-	if err := inventory.RememberSink(d.data, usesDefaultFile); err != nil {
-		d.log.Warn("cannot record which sink is in use; give the next start an explicit sink", "error", err)
+func (set *sinkSet) rememberSink(cfg *config.Config) {
+	usesDefaultFile := len(set.holds) == 0 && slices.ContainsFunc(cfg.AllSinks(), cfg.WritesDefaultFile)
+	if err := inventory.RememberSink(set.storage.data, usesDefaultFile); err != nil {
+		set.log.Warn("cannot record which sink is in use; give the next start an explicit sink", "error", err)
 	}
 }
 
 // holdOf implements admin.Options.Hold.
-func (d *Daemon) holdOf(sink string) string {
-	for name, reason := range d.holds {
+func (set *sinkSet) holdOf(sink string) string {
+	for name, reason := range set.holds {
 		if sink == "" || sink == name {
 			return reason
 		}

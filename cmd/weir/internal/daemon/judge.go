@@ -13,25 +13,25 @@ import (
 )
 
 // judge adds the balances to st, gathers the other facts that package condition needs, and logs its findings.
-func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarantineState, owner bool) {
+func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quarantineState, owner bool) {
 	now := time.Now()
 	facts := condition.Facts{
-		Now: now, RefusingSince: d.journal.RefusingSince(), LastDamage: quarantined.lastDamage,
-		Growth: d.trend.growth(st.UsedBytes, now), MinFree: cfg.WAB.MinFreeBytes,
+		Now: now, RefusingSince: rp.journal.RefusingSince(), LastDamage: quarantined.lastDamage,
+		Growth: rp.trend.growth(st.UsedBytes, now), MinFree: cfg.WAB.MinFreeBytes,
 	}
-	facts.SendersRefused = d.turnedAway.recent(sendersRefused(st), now) > 0
-	facts.ReloadError, facts.NeedRestart = d.lastReload(owner)
-	facts.InvalidSecrets = describeInvalid(d.secrets.Invalid(), owner)
+	facts.SendersRefused = rp.turnedAway.recent(sendersRefused(st), now) > 0
+	facts.ReloadError, facts.NeedRestart = rp.settings.lastReload(owner)
+	facts.InvalidSecrets = describeInvalid(rp.reloader.secrets.Invalid(), owner)
 	select {
-	case <-d.stopping:
+	case <-rp.reloader.stopping:
 		facts.Stopping = true
 	default:
 	}
-	_, facts.LastOutage = d.trend.outage(time.Time{}, now, now)
+	_, facts.LastOutage = rp.trend.outage(time.Time{}, now, now)
 	for i, s := range cfg.AllSinks() {
-		v, state := d.deliveries[i], &st.Sinks[i]
-		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: d.holds[s.Name]}
-		sink.Progress = d.progressOf(v, state, cfg.DrainOf(s).Linger, now)
+		v, state := rp.sinks.deliveries[i], &st.Sinks[i]
+		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: rp.sinks.holds[s.Name]}
+		sink.Progress = rp.progressOf(v, state, cfg.DrainOf(s).Linger, now)
 		state.Balance, sink.Losses = v.account.Balance(quarantined.skipped)
 		if !state.Balance.Estimated {
 			state.Balance.ClearSeconds = v.waiting.observe(state.Balance.Waiting, now)
@@ -43,7 +43,7 @@ func (d *Daemon) judge(st *admin.Status, cfg *config.Config, quarantined quarant
 	}
 	condition.Judge(st, facts)
 	if !facts.Stopping { // a daemon that stops closes its log on purpose
-		d.journal.Observe(st.Conditions, now, d.log)
+		rp.journal.Observe(st.Conditions, now, rp.log)
 	}
 }
 
@@ -68,51 +68,29 @@ func sendersRefused(st *admin.Status) uint64 {
 	return n
 }
 
-// noteReload keeps the result of a reload for the status.
-func (d *Daemon) noteReload(res admin.ReloadResult, err error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if err != nil {
-		d.reloadError = err.Error()
-		return
-	}
-	d.reloadError = ""
-	d.needRestart = res.NeedRestart
-}
-
-// lastReload returns what noteReload has kept. An error may quote the configuration, so only the owner gets it.
-func (d *Daemon) lastReload(owner bool) (failure string, needRestart []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.reloadError != "" && !owner {
-		return "shown by weir status", d.needRestart
-	}
-	return d.reloadError, d.needRestart
-}
-
 // watchInterval is how often the status is judged if nobody asks for it.
 const watchInterval = beat.Interval
 
 // watch keeps the log and the trends up to date until ctx is done.
-func (d *Daemon) watch(ctx context.Context) {
+func (rp *reporter) watch(ctx context.Context) {
 	logged := 0
 	for pause(ctx, beat.Delay(0)) {
-		hints := d.Status(true).Hints // none ends before a restart
+		hints := rp.Status(true).Hints // none ends before a restart
 		for ; logged < len(hints); logged++ {
-			d.unlimited.Warn("a setting may not work as intended", "hint", hints[logged])
+			rp.unlimited.Warn("a setting may not work as intended", "hint", hints[logged])
 		}
 	}
 }
 
 // acknowledge implements admin.Options.Acknowledge.
-func (d *Daemon) acknowledge() (losses []admin.Condition, err error) {
-	for _, c := range d.Status(true).Conditions {
+func (rp *reporter) acknowledge() (losses []admin.Condition, err error) {
+	for _, c := range rp.Status(true).Conditions {
 		if c.Loss {
 			losses = append(losses, c)
-			d.unlimited.Info("an operator acknowledged a loss", "condition", c.Name, "loss", c.Fact)
+			rp.unlimited.Info("an operator acknowledged a loss", "condition", c.Name, "loss", c.Fact)
 		}
 	}
-	for _, v := range d.deliveries {
+	for _, v := range rp.sinks.deliveries {
 		err = errors.Join(err, v.account.Acknowledge())
 	}
 	return losses, err

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
@@ -12,18 +14,32 @@ import (
 	"github.com/weir-agent/weir/wab/segment"
 )
 
-func (d *Daemon) keyring() inventory.Keyring {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.keys
+// keyStore has the encryption keys.
+type keyStore struct {
+	loggers
+	settings *settings
+	storage  *storage
+	sinks    *sinkSet
+
+	mu   sync.Mutex
+	keys inventory.Keyring // guarded by mu
+	// unlocking holds the keys that were missing, until the dead letters are read again; guarded by mu.
+	unlocking map[uint32]time.Time
+	reloaded  chan struct{} // capacity 1; wakes the reclaimer
+}
+
+func (k *keyStore) keyring() inventory.Keyring {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keys
 }
 
 // missingKeys names the keys that stored records need and the daemon lacks.
-func (d *Daemon) missingKeys() (names []string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	missing := d.codec.Missing()
-	maps.Copy(missing, d.unlocking)
+func (k *keyStore) missingKeys() (names []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	missing := k.storage.codec.Missing()
+	maps.Copy(missing, k.unlocking)
 	for _, id := range slices.Sorted(maps.Keys(missing)) {
 		names = append(names, inventory.KeyName(id))
 	}
@@ -31,48 +47,48 @@ func (d *Daemon) missingKeys() (names []string) {
 }
 
 // useKeys makes the log and the dead letters use keys. Only the goroutine in Run may call it.
-func (d *Daemon) useKeys(keys [][]byte) error {
-	old, missing := d.keyring(), d.codec.Missing()
+func (k *keyStore) useKeys(keys [][]byte) error {
+	old, missing := k.keyring(), k.storage.codec.Missing()
 	next := inventory.Keyring{Keys: keys, Encrypts: old.Encrypts}
 	returned := slices.ContainsFunc(next.IDs(), func(id uint32) bool { return !missing[id].IsZero() })
-	d.mu.Lock()
-	err := d.codec.AddKeys(keys...)
+	k.mu.Lock()
+	err := k.storage.codec.AddKeys(keys...)
 	if err == nil {
-		d.keys, d.unlocking = next, missing
+		k.keys, k.unlocking = next, missing
 	}
-	d.mu.Unlock()
+	k.mu.Unlock()
 	if err != nil {
 		return err
 	}
 	if old.Encrypts && old.IDs()[0] != next.IDs()[0] {
-		if err := d.seal(); err != nil {
-			d.log.Warn("cannot seal the active segments; they need the old key until they are full", "error", err)
+		if err := k.storage.seal(); err != nil {
+			k.log.Warn("cannot seal the active segments; they need the old key until they are full", "error", err)
 		}
 	}
 	reread := func(sink string, store *deadletter.Store) {
 		if err := store.Reread(context.Background()); err != nil {
-			d.log.Error("cannot read the dead letters with the new keys; restart weir", "sink", sink, "error", err)
+			k.log.Error("cannot read the dead letters with the new keys; restart weir", "sink", sink, "error", err)
 		}
 	}
-	for _, store := range d.removed {
+	for _, store := range k.sinks.removed {
 		reread(store.Sink, store.Store)
 	}
-	for _, v := range d.deliveries {
+	for _, v := range k.sinks.deliveries {
 		v.account.Unlock(func() { reread(v.name, v.dead) })
 	}
-	d.mu.Lock()
-	d.unlocking = nil
-	d.mu.Unlock()
-	d.log.Info("loaded the keys", "keys", len(keys), "first", inventory.KeyName(next.IDs()[0]))
+	k.mu.Lock()
+	k.unlocking = nil
+	k.mu.Unlock()
+	k.log.Info("loaded the keys", "keys", len(keys), "first", inventory.KeyName(next.IDs()[0]))
 	if !returned {
 		return nil
 	}
-	return d.restartDeliveries(d.config(), nil, true) // a new drain retries the parked letters at once
+	return k.sinks.restartDeliveries(k.settings.config(), nil, true) // a new drain retries the parked letters at once
 }
 
 // lookForKeys loads a missing key that is back in the key file. It changes no other key.
-func (d *Daemon) lookForKeys() error {
-	missing, cfg := d.codec.Missing(), d.config()
+func (k *keyStore) lookForKeys() error {
+	missing, cfg := k.storage.codec.Missing(), k.settings.config()
 	if len(missing) == 0 {
 		return nil
 	}
@@ -84,25 +100,38 @@ func (d *Daemon) lookForKeys() error {
 	if len(keys) == 0 {
 		return nil
 	}
-	defer signal(d.reloaded)
-	return d.useKeys(slices.Concat(d.keyring().Keys, keys))
+	defer signal(k.reloaded)
+	return k.useKeys(slices.Concat(k.keyring().Keys, keys))
 }
 
 // reencryptLetters rewrites the stores that need a key other than the first.
-func (d *Daemon) reencryptLetters(ctx context.Context) {
-	ring := d.keyring()
+func (k *keyStore) reencryptLetters(ctx context.Context) {
+	ring := k.keyring()
 	if !ring.Encrypts || len(ring.Keys) < 2 {
 		return
 	}
-	for _, store := range d.letters() {
+	for _, store := range k.sinks.letters() {
 		uses := inventory.Uses{}
-		err := uses.AddDir(d.data, config.DeadLetterDir(store.Sink), nil, inventory.Whole)
+		err := uses.AddDir(k.storage.data, config.DeadLetterDir(store.Sink), nil, inventory.Whole)
 		if slices.ContainsFunc(uses.IDs(), func(id uint32) bool { return slices.Index(ring.IDs(), id) > 0 }) {
 			err = errors.Join(err, store.Rewrite(ctx))
 		}
 		if err != nil && ctx.Err() == nil {
-			d.log.Warn("cannot encrypt the dead letters with the first key; they need the old one", "sink", store.Sink,
+			k.log.Warn("cannot encrypt the dead letters with the first key; they need the old one", "sink", store.Sink,
 				"error", err)
 		}
 	}
+}
+
+// load reads the keys at the start, and gives the storage its codec.
+func (k *keyStore) load(cfg *config.Config) error {
+	keys, err := cfg.WAB.Keys()
+	if err != nil {
+		return err
+	}
+	k.keys = inventory.Keyring{Keys: keys, Encrypts: len(keys) > 0}
+	if k.storage.codec, err = cfg.WAB.CodecWith(keys); err != nil {
+		return err
+	}
+	return nil
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // progressOf gathers the facts that decide the health of a sink, and sets state.LastAccepted.
-func (d *Daemon) progressOf(v *delivery, state *admin.SinkState, linger time.Duration, now time.Time,
+func (rp *reporter) progressOf(v *delivery, state *admin.SinkState, linger time.Duration, now time.Time,
 ) condition.Progress {
 	accepted := v.account.LastAccepted()
 	state.LastAccepted = timeOrNil(accepted)
@@ -33,7 +33,7 @@ func (d *Daemon) progressOf(v *delivery, state *admin.SinkState, linger time.Dur
 	case p.TryingSince.IsZero(): // the drain has yet to start
 		p.TryingSince = now
 	case accepted.IsZero() && !p.FirstFailure.IsZero(): // the outage may have begun before a restart
-		p.TryingSince, _ = d.trend.outage(p.TryingSince, oldest, now)
+		p.TryingSince, _ = rp.trend.outage(p.TryingSince, oldest, now)
 	}
 	return p
 }

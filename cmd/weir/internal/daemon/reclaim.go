@@ -16,24 +16,34 @@ import (
 // reclaimShare keeps rereading the quarantine from taking more than 1/reclaimShare of the time.
 const reclaimShare = 10
 
+// reclaimer delivers the quarantined records that have become readable.
+type reclaimer struct {
+	loggers
+	storage  *storage
+	sinks    *sinkSet
+	keyStore *keyStore
+
+	quarantined quarantineCache
+}
+
 // tend delivers skipped records that have become readable, and moves dead letters to the newest key,
 // until ctx is done. It does so at the start and after a reload, and rereads the quarantine whenever
 // that has changed.
-func (d *Daemon) tend(ctx context.Context) {
+func (rc *reclaimer) tend(ctx context.Context) {
 	seen, asked := uint64(0), true
 	for ctx.Err() == nil {
 		begun := time.Now()
 		if asked {
-			d.reencryptLetters(ctx)
+			rc.keyStore.reencryptLetters(ctx)
 		}
-		files, _ := d.data.ReadDir(quarantine.Dir) // Reclaim reports the error
+		files, _ := rc.storage.data.ReadDir(quarantine.Dir) // Reclaim reports the error
 		if now := fingerprint(files); asked || now != seen {
 			seen = now
-			d.reclaim(ctx)
-			d.quarantined.reread.Store(true)
+			rc.reclaim(ctx)
+			rc.quarantined.reread.Store(true)
 		}
 		select {
-		case <-d.reloaded:
+		case <-rc.keyStore.reloaded:
 			asked = true
 		case <-time.After(beat.Delay(min(reclaimShare*time.Since(begun), time.Minute))):
 			asked = false
@@ -52,9 +62,9 @@ func fingerprint(files []vfs.Entry) uint64 {
 }
 
 // reclaim delivers the records that were skipped as unreadable and can be read now.
-func (d *Daemon) reclaim(ctx context.Context) {
-	n, err := quarantine.Reclaim(d.data, d.codec, func(shard int, records []record.Record) error {
-		for _, v := range d.deliveries {
+func (rc *reclaimer) reclaim(ctx context.Context) {
+	n, err := quarantine.Reclaim(rc.storage.data, rc.storage.codec, func(shard int, records []record.Record) error {
+		for _, v := range rc.sinks.deliveries {
 			if err := v.awaitFreePositions(ctx, records); err != nil {
 				return err
 			}
@@ -65,19 +75,19 @@ func (d *Daemon) reclaim(ctx context.Context) {
 				Record: r, Shard: shard, Reason: "its segment was temporarily unreadable", Died: time.Now(),
 			}
 		}
-		if err := d.requeue(ctx, letters, true); err != nil {
+		if err := rc.sinks.requeue(ctx, letters, true); err != nil {
 			return err
 		}
-		for _, v := range d.deliveries {
+		for _, v := range rc.sinks.deliveries {
 			v.account.Reclaimed(records)
 		}
 		return nil
 	})
 	if n > 0 {
-		d.log.Info("requeued records that were previously unreadable", "records", n)
+		rc.log.Info("requeued records that were previously unreadable", "records", n)
 	}
 	if err != nil && ctx.Err() == nil {
-		d.log.Warn("some quarantined segments are unreadable; will retry at the next reload or start", "error", err)
+		rc.log.Warn("some quarantined segments are unreadable; will retry at the next reload or start", "error", err)
 	}
 }
 

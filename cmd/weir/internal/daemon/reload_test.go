@@ -38,7 +38,7 @@ func TestAReloadToAnInvalidMixtureChangesNothing(t *testing.T) {
 	if _, err := d.Reload(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot change source.http.format") {
 		t.Errorf("Reload: %v", err)
 	}
-	if got := d.config().Sink.MaxBacklogBytes; got != 128<<20 {
+	if got := d.settings.config().Sink.MaxBacklogBytes; got != 128<<20 {
 		t.Errorf("max_backlog_bytes is %d", got)
 	}
 }

@@ -14,19 +14,27 @@ import (
 // retained records give way whenever space is needed.
 const unknownRetention = 365 * 24 * time.Hour
 
+// retainer decides how long delivered records are kept, and reports those that are lost.
+type retainer struct {
+	loggers
+
+	assumedRetention time.Duration // see keepRetainedRecords
+	retainedLoss     retainedLoss
+}
+
 // keepRetainedRecords keeps a start with a forgotten --config from deleting the retained records. Call it before the
 // log is opened.
-func (d *Daemon) keepRetainedRecords(cfg *config.Config) {
+func (rt *retainer) keepRetainedRecords(cfg *config.Config) {
 	if cfg.File != "" || !lastRunRetained(cfg.WAB.Dir) || cfg.IsSet("wab.retention") {
 		return
 	}
-	d.assumedRetention = unknownRetention
-	d.unlimited.Warn("the data directory retains delivered records, but this run has no configuration file, so weir " +
+	rt.assumedRetention = unknownRetention
+	rt.unlimited.Warn("the data directory retains delivered records, but this run has no configuration file, so weir " +
 		"keeps retaining them; restart with --config, or with WEIR_WAB_RETENTION=0s to delete them")
 }
 
-func (d *Daemon) retention(cfg *config.Config) time.Duration {
-	return max(cfg.WAB.Retention, d.assumedRetention)
+func (rt *retainer) retention(cfg *config.Config) time.Duration {
+	return max(cfg.WAB.Retention, rt.assumedRetention)
 }
 
 // lastRunRetained leaves it to the log to report a directory that cannot be read.
@@ -40,22 +48,22 @@ func lastRunRetained(path string) bool {
 }
 
 // predictDeletion describes the retained records that the limits of cfg delete. It returns "" if there are none.
-func (d *Daemon) predictDeletion(cfg *config.Config) string {
+func (rt *retainer) predictDeletion(cfg *config.Config) string {
 	dir, err := userdir.OpenPrivate(cfg.WAB.Dir)
 	if err != nil {
 		return "" // the log reports it
 	}
-	defer dir.Close()                                                                   // read only
-	deletion, _ := inventory.RetentionLoss(dir, &cfg.WAB, d.retention(cfg), time.Now()) // the same
+	defer dir.Close()                                                                    // read only
+	deletion, _ := inventory.RetentionLoss(dir, &cfg.WAB, rt.retention(cfg), time.Now()) // the same
 	if deletion.Records == 0 {
 		return ""
 	}
 	return deletion.String()
 }
 
-func (d *Daemon) logDeletion(deletes string) {
+func (rt *retainer) logDeletion(deletes string) {
 	if deletes != "" {
-		d.unlimited.Warn("the configuration deletes retained records, so no replay can send them", "deletes", deletes)
+		rt.unlimited.Warn("the configuration deletes retained records, so no replay can send them", "deletes", deletes)
 	}
 }
 
@@ -66,16 +74,16 @@ type retainedLoss struct {
 }
 
 // findRetentionGaps notices the retained segments that went while weir was stopped. Call it before the log is opened.
-func (d *Daemon) findRetentionGaps(cfg *config.Config) {
+func (rt *retainer) findRetentionGaps(cfg *config.Config) {
 	dir, err := userdir.OpenPrivate(cfg.WAB.Dir)
 	if err != nil {
 		return // the log reports it
 	}
-	defer dir.Close()                                                 // read only
-	d.retainedLoss.gaps, _ = inventory.RetentionGaps(dir, time.Now()) // the same
-	if gaps := d.retainedLoss.gapsWithin(d.retention(cfg)); len(gaps) > 0 {
+	defer dir.Close()                                                  // read only
+	rt.retainedLoss.gaps, _ = inventory.RetentionGaps(dir, time.Now()) // the same
+	if gaps := rt.retainedLoss.gapsWithin(rt.retention(cfg)); len(gaps) > 0 {
 		last := gaps[len(gaps)-1]
-		d.unlimited.Warn("retained segments are missing, so no replay can send their records; unless they are in the "+
+		rt.unlimited.Warn("retained segments are missing, so no replay can send their records; unless they are in the "+
 			"quarantine, exclude the data directory from cleanup jobs", "gaps", len(gaps), "shard", last.Shard,
 			"segment", last.Segment, "stored_before", last.Before.Format(time.RFC3339))
 	}
@@ -88,14 +96,14 @@ func (l *retainedLoss) gapsWithin(period time.Duration) []inventory.Gap {
 }
 
 // noteRetainedLost implements wab.Observer.RetainedLost.
-func (d *Daemon) noteRetainedLost(_ int, address string, bytes int64, missing bool) {
+func (rt *retainer) noteRetainedLost(_ int, address string, bytes int64, missing bool) {
 	if missing {
-		total := d.retainedLoss.missing.Add(uint64(bytes))
-		d.log.Warn("another program removed a retained segment, so no replay can send its records; exclude the data "+
+		total := rt.retainedLoss.missing.Add(uint64(bytes))
+		rt.log.Warn("another program removed a retained segment, so no replay can send its records; exclude the data "+
 			"directory from cleanup jobs", "file", address, "bytes", bytes, "bytes_since_startup", total)
 		return
 	}
-	total := d.retainedLoss.evicted.Add(uint64(bytes))
-	d.log.Warn("deleted a retained segment before wab.retention had passed, because its space was needed; raise "+
+	total := rt.retainedLoss.evicted.Add(uint64(bytes))
+	rt.log.Warn("deleted a retained segment before wab.retention had passed, because its space was needed; raise "+
 		"wab.max_bytes or free disk space", "file", address, "bytes", bytes, "bytes_since_startup", total)
 }

@@ -1,38 +1,54 @@
 package daemon
 
 import (
+	"context"
+	"errors"
+	"time"
+
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
+	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-func (d *Daemon) openSources(cfg config.Config) error {
+// inputs is the ingest socket and the other sources.
+type inputs struct {
+	loggers
+	storage *storage
+	sinks   *sinkSet
+
+	maxProducers int // limit on producer connections
+	ingest       *ingest.Server
+	sources      intake.Intake
+}
+
+func (ins *inputs) openSources(cfg config.Config) error {
 	env := intake.Environment{
-		Log: d.wab, Data: d.data, Logger: d.log, Unlimited: d.unlimited, Socket: cfg.Socket.Path,
-		FileLost: func() { d.deliveries[0].account.Count(tally.Files, 1) },
+		Log: ins.storage.wab, Data: ins.storage.data, Logger: ins.log, Unlimited: ins.unlimited, Socket: cfg.Socket.Path,
+		FileLost: func() { ins.sinks.deliveries[0].account.Count(tally.Files, 1) },
 	}
 	for _, sink := range cfg.AllSinks() {
 		if sink.Type == "file" {
 			env.SinkFiles = append(env.SinkFiles, sink.Target())
 		}
 	}
-	d.sources.WatchCertificates(cfg.CertificateFiles())
-	return d.sources.Open(env, d.routedSources(cfg))
+	ins.sources.WatchCertificates(cfg.CertificateFiles())
+	return ins.sources.Open(env, ins.routedSources(cfg))
 }
 
 // routedSources returns the sources of cfg. They all append to the first shard, which preserves the order of their
 // records.
-func (d *Daemon) routedSources(cfg config.Config) (all []intake.Source) {
-	shard := d.wab.Writable()[0]
+func (ins *inputs) routedSources(cfg config.Config) (all []intake.Source) {
+	shard := ins.storage.wab.Writable()[0]
 	for _, in := range cfg.AllSources() {
 		routes := cfg.RoutesOf(&in)
 		s := intake.Source{Name: in.Name, Type: in.Type, Options: in.Options(), Form: cfg.FormOf(&in)}
 		s.Route = func(path string) sources.Log {
 			for _, r := range routes {
 				if r.Has(path) {
-					return sources.Tagged(shard, record.Source(d.routes.Of(r)))
+					return sources.Tagged(shard, record.Source(ins.storage.routes.Of(r)))
 				}
 			}
 			return nil
@@ -57,4 +73,36 @@ func sinksByPath(cfg *config.Config, routes []config.Route) func(path string) []
 		}
 		return nil
 	}
+}
+
+func (ins *inputs) openSocket(cfg config.Config) (err error) {
+	var appenders []ingest.Appender
+	for _, s := range ins.storage.wab.Writable() {
+		appenders = append(appenders, s)
+	}
+	if ins.ingest, err = ingest.New(ins.ingestConfig(cfg), appenders); err != nil {
+		return err
+	}
+	ins.sources.TimeLike(ins.answerTimes())
+	return ins.sources.OpenTLS(cfg.TLS, ins.ingest)
+}
+
+func (ins *inputs) ingestConfig(cfg config.Config) ingest.Config {
+	c := cfg.Socket
+	c.MaxConnections = ins.maxProducers
+	c.Observer = ingest.Observer{AcceptFailed: func(err error) {
+		ins.log.Warn("cannot accept a connection; retrying", "error", err)
+	}}
+	return c
+}
+
+// stopIntake stops accepting records, and replies to those that were read.
+func (ins *inputs) stopIntake(deadline time.Time) error {
+	limit, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
+	err := errors.Join(ins.ingest.Shutdown(limit), ins.sources.Stop(limit))
+	if err != nil {
+		ins.log.Error("some producers did not get a reply before shutdown", "error", err)
+	}
+	return err
 }

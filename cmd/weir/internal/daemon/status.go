@@ -13,7 +13,9 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/histogram"
@@ -27,61 +29,82 @@ import (
 // mapSegments limits the length of a shard's segment map.
 const mapSegments = 400
 
+// reporter collects the status from the other parts, and keeps what it needs to see trends.
+type reporter struct {
+	loggers
+	settings  *settings
+	retainer  *retainer
+	storage   *storage
+	sinks     *sinkSet
+	inputs    *inputs
+	keyStore  *keyStore
+	reclaimer *reclaimer
+	reloader  *reloader
+
+	version, commit string
+	unreadConfig    string
+	trend           trend
+	refused         refusals
+	turnedAway      refusals // the records and requests of senders, without the lines of tailed files
+	journal         condition.Journal
+	replays         admin.Replays
+}
+
 // Status collects the current state of all components. Endpoint responses are included only for the
 // owner.
-func (d *Daemon) Status(owner bool) admin.Status {
-	cfg := d.config()
+func (rp *reporter) Status(owner bool) admin.Status {
+	cfg := rp.settings.config()
 	st := admin.Status{
-		Version: d.version, Started: d.started, Socket: cfg.Socket.Path, DataDir: cfg.WAB.Dir,
-		UsedBytes: d.wab.UsedBytes(), MaxBytes: d.wab.MaxBytes(), LowSpace: d.wab.LowSpace(),
-		Producers: d.producers(), Replays: d.replays.List(),
+		Version: rp.version, Started: rp.sinks.started, Socket: cfg.Socket.Path, DataDir: cfg.WAB.Dir,
+		UsedBytes: rp.storage.wab.UsedBytes(), MaxBytes: rp.storage.wab.MaxBytes(), LowSpace: rp.storage.wab.LowSpace(),
+		Producers: rp.inputs.producers(), Replays: rp.replays.List(),
 	}
 	if owner && cfg.File != "" {
 		st.ConfigFile, _ = filepath.Abs(cfg.File) // empty if the working directory is gone
 	}
-	d.sources.Describe(&st)
-	if period := d.retention(&cfg); period > 0 {
-		bytes, since := d.wab.Retained()
+	rp.inputs.sources.Describe(&st)
+	if period := rp.retainer.retention(&cfg); period > 0 {
+		bytes, since := rp.storage.wab.Retained()
 		st.Retention = &admin.Retention{
 			Seconds: period.Seconds(), Bytes: bytes, Since: timeOrNil(since),
-			EvictedBytes: d.retainedLoss.evicted.Load(), MissingBytes: d.retainedLoss.missing.Load(),
-			Gaps: len(d.retainedLoss.gapsWithin(period)),
+			EvictedBytes: rp.retainer.retainedLoss.evicted.Load(), MissingBytes: rp.retainer.retainedLoss.missing.Load(),
+			Gaps: len(rp.retainer.retainedLoss.gapsWithin(period)),
 		}
 	}
 	// Both stay 0 if the file system does not report them.
-	st.FreeBytes, st.DiskBytes, _ = d.data.Space()
+	st.FreeBytes, st.DiskBytes, _ = rp.storage.data.Space()
 	// Records move from the log to quarantine and to dead letters. Looking in that order misses none.
 	var logs []wab.Stats
-	for _, s := range d.wab.Shards() {
+	for _, s := range rp.storage.wab.Shards() {
 		logs = append(logs, s.Stats())
 	}
-	reread := d.quarantined.reread.Load()
-	quarantined := d.quarantined.get(d.data)
+	reread := rp.reclaimer.quarantined.reread.Load()
+	quarantined := rp.reclaimer.quarantined.get(rp.storage.data)
 	st.Quarantine = quarantined.Quarantine
 	st.Quarantine.Rereading = !reread && quarantined.Unreadable > 0
-	st.MissingKeys = d.missingKeys()
-	for _, store := range d.removed {
+	st.MissingKeys = rp.keyStore.missingKeys()
+	for _, store := range rp.sinks.removed {
 		if letters := lettersStatus(store.Stats()); letters.Records > 0 {
 			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{Name: store.Sink, DeadLetters: letters})
 		}
 	}
 	for i, s := range cfg.AllSinks() {
-		state := d.deliveries[i].status(cfg.DrainOf(s).Linger, owner)
+		state := rp.sinks.deliveries[i].status(cfg.DrainOf(s).Linger, owner)
 		state.Type = s.Type
 		state.Target = s.Target()
-		state.Identity = d.deliveries[i].identity()
-		state.Fallback = d.deliveries[i].fallback()
-		state.FieldFallbacks = d.deliveries[i].fieldFallbacks()
-		state.UnmatchedFields = append(d.deliveries[i].unmatchedFields(), state.UnmatchedFields...)
-		d.deliveries[i].tellBacklog(uint64(max(0, state.BacklogRecords)))
+		state.Identity = rp.sinks.deliveries[i].identity()
+		state.Fallback = rp.sinks.deliveries[i].fallback()
+		state.FieldFallbacks = rp.sinks.deliveries[i].fieldFallbacks()
+		state.UnmatchedFields = append(rp.sinks.deliveries[i].unmatchedFields(), state.UnmatchedFields...)
+		rp.sinks.deliveries[i].tellBacklog(uint64(max(0, state.BacklogRecords)))
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
-		if d.deliveries[i].parallel() {
+		if rp.sinks.deliveries[i].parallel() {
 			state.OrderedBy = ""
 		}
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
-		state.Hints = append(d.hints(s, d.deliveries[i]), replayHints(st.Replays, s.Name)...)
-		if reason := d.holds[s.Name]; reason != "" {
+		state.Hints = append(rp.hints(s, rp.sinks.deliveries[i]), replayHints(st.Replays, s.Name)...)
+		if reason := rp.sinks.holds[s.Name]; reason != "" {
 			showHold(&state, reason)
 		}
 		st.Sinks = append(st.Sinks, state)
@@ -91,7 +114,7 @@ func (d *Daemon) Status(owner bool) admin.Status {
 	first := &st.Sinks[0]
 	st.Sink, st.Requeued = first.Sink, first.Requeued
 	st.Paused = !slices.ContainsFunc(st.Sinks, func(s admin.SinkState) bool { return !s.Paused })
-	for i, s := range d.wab.Shards() {
+	for i, s := range rp.storage.wab.Shards() {
 		w := logs[i]
 		sh := shardStatus(w)
 		sh.Drain = first.Shards[i].Drain
@@ -117,16 +140,16 @@ func (d *Daemon) Status(owner bool) admin.Status {
 		st.Writers.Repeated += w.RepeatedRecords
 		st.Writers.MaybeDuplicate += w.UncertainRecords
 	}
-	st.Writers.Known, st.Writers.Displaced = d.wab.Writers()
+	st.Writers.Known, st.Writers.Displaced = rp.storage.wab.Writers()
 	st.Hints = evictionHints(st.Writers, &cfg.WAB)
 	refused := uint64(0)
 	for i := range st.Shards {
 		refused += st.Shards[i].RefusedRecords
 	}
-	st.RefusedLately = d.refused.recent(refused, time.Now())
+	st.RefusedLately = rp.refused.recent(refused, time.Now())
 	st.LowSpace = st.LowSpace || refusesForSegmentSpace(&st)
 	st.Full = isFull(&st, int64(cfg.Socket.MaxPayloadBytes))
-	d.judge(&st, &cfg, quarantined, owner)
+	rp.judge(&st, &cfg, quarantined, owner)
 	return st
 }
 
@@ -357,8 +380,8 @@ func timeOrNil(t time.Time) *time.Time {
 	return &t
 }
 
-func (d *Daemon) producers() admin.Producers {
-	in := d.ingest.Stats()
+func (ins *inputs) producers() admin.Producers {
+	in := ins.ingest.Stats()
 	p := admin.Producers{
 		Connections: in.Open, Accepted: in.Accepted, RefusedPeer: in.RefusedPeer, RefusedLimit: in.RefusedLimit,
 		FrameTimeouts: in.FrameTimeouts, WriteTimeouts: in.WriteTimeouts, AckedRecords: in.AckedRecords,
@@ -371,8 +394,8 @@ func (d *Daemon) producers() admin.Producers {
 	for r, n := range in.Nacks {
 		p.Nacks[r.String()] = n
 	}
-	p.RefusedTLS = d.sources.RefusedTLS()
-	times := in.AnswerTimes.Plus(d.sources.StoreTimes())
+	p.RefusedTLS = ins.sources.RefusedTLS()
+	times := in.AnswerTimes.Plus(ins.sources.StoreTimes())
 	p.AckP50Seconds, p.AckP99Seconds = times.Quantile(0.5).Seconds(), times.Quantile(0.99).Seconds()
 	for _, b := range times.Buckets {
 		p.AckBuckets = append(p.AckBuckets, admin.Bucket{Upto: b.UpTo.Seconds(), Count: b.Count})
@@ -380,21 +403,41 @@ func (d *Daemon) producers() admin.Producers {
 	return p
 }
 
-func (d *Daemon) syncTimes() (out []histogram.Times) {
-	for _, s := range d.wab.Shards() {
+func (rp *reporter) syncTimes() (out []histogram.Times) {
+	for _, s := range rp.storage.wab.Shards() {
 		out = append(out, s.Stats().SyncTimes)
 	}
 	return out
 }
 
-func (d *Daemon) answerTimes() histogram.Times { return d.ingest.Stats().AnswerTimes }
+func (ins *inputs) answerTimes() histogram.Times { return ins.ingest.Stats().AnswerTimes }
 
-func (d *Daemon) deliveryTimes() [][]histogram.Times {
-	all := make([][]histogram.Times, len(d.deliveries))
-	for i, v := range d.deliveries {
+func (rp *reporter) deliveryTimes() [][]histogram.Times {
+	all := make([][]histogram.Times, len(rp.sinks.deliveries))
+	for i, v := range rp.sinks.deliveries {
 		for _, s := range v.stats().Shards {
 			all[i] = append(all[i], s.Latency)
 		}
 	}
 	return all
+}
+
+// sample records the history until ctx is done.
+func (rp *reporter) sample(ctx context.Context) {
+	tick := time.NewTicker(history.Step)
+	defer tick.Stop()
+	failed := false
+	for now := time.Now(); ; {
+		st := rp.Status(true)
+		err := rp.trend.sample(&st, slices.ContainsFunc(st.Conditions, condition.Outage), now)
+		if err != nil && !failed {
+			rp.log.Warn("cannot write the chart history", "error", err)
+		}
+		failed = err != nil
+		select {
+		case now = <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
 }

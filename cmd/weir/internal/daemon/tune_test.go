@@ -15,7 +15,7 @@ func TestGOMAXPROCSIsRaisedByOne(t *testing.T) {
 	defer runtime.GOMAXPROCS(before)
 	runtime.SetDefaultGOMAXPROCS()
 	own := runtime.GOMAXPROCS(0)
-	d := &Daemon{gogc: 100, memoryLimit: math.MaxInt64}
+	process := &tuner{gogc: 100, memoryLimit: math.MaxInt64}
 	for _, c := range []struct {
 		name, env string
 		want      int
@@ -24,7 +24,7 @@ func TestGOMAXPROCSIsRaisedByOne(t *testing.T) {
 			t.Setenv("GOMAXPROCS", c.env)
 			runtime.SetDefaultGOMAXPROCS()
 			for range 3 {
-				d.tune(config.Config{})
+				process.tune(config.Config{})
 				if got := runtime.GOMAXPROCS(0); got != c.want {
 					t.Errorf("GOMAXPROCS = %d, want %d", got, c.want)
 				}

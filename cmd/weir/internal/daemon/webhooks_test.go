@@ -66,7 +66,7 @@ func startWebhooks(t *testing.T, settings string) *webhookRig {
 // deliver pushes an event, and returns its request.
 func (r *webhookRig) deliver(t *testing.T, order int) *http.Request {
 	t.Helper()
-	c := weir.New(weir.Options{Path: r.config().Socket.Path})
+	c := weir.New(weir.Options{Path: r.settings.config().Socket.Path})
 	defer c.Close()
 	if err := c.Push(t.Context(), weir.Durable, fmt.Appendf(nil, `{"order":%d}`, order)); err != nil {
 		t.Fatal(err)

@@ -4,7 +4,7 @@ import "testing"
 
 // docs/reference/guarantees.md promises the default interval, which package wab tests.
 func TestTheDaemonKeepsTheDefaultSyncInterval(t *testing.T) {
-	if got := new(Daemon).wabOptions(testConfig(t)).SyncInterval; got != 0 {
+	if got := (&storage{retainer: new(retainer)}).wabOptions(testConfig(t), nil).SyncInterval; got != 0 {
 		t.Errorf("SyncInterval is %v, want 0 for the default", got)
 	}
 }

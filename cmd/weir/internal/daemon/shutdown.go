@@ -1,0 +1,128 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// shutdown stops the parts in an order that loses nothing, and counts what is left.
+type shutdown struct {
+	loggers
+	settings  *settings
+	storage   *storage
+	sinks     *sinkSet
+	inputs    *inputs
+	reclaimer *reclaimer
+	reporter  *reporter
+	outside   *outside
+}
+
+// run takes the error that has ended serving, and when ctx was canceled. Either may be nil.
+func (sd *shutdown) run(ctx context.Context, err error, canceledAt *time.Time, chores chores) (remains, error) {
+	sd.outside.notifyState("STOPPING=1")
+	timeout := sd.settings.config().ShutdownTimeout
+	sd.log.Info("stopping", "timeout", timeout)
+	begun := time.Now()
+	if canceledAt != nil {
+		begun = *canceledAt // a reload in progress may have delayed the shutdown
+	}
+	exit := begun.Add(timeout)
+	wait := sd.settings.config().DeliverBeforeExit
+	delivers := wait > 0 && !errors.Is(err, errDrainLost)
+	countsRest := sd.settings.config().FailIfUndelivered
+	if delivers || countsRest {
+		sd.inputs.sources.FinishFiles()
+	}
+	err = errors.Join(err, sd.inputs.stopIntake(exit))
+	if delivers {
+		from := time.Now()
+		sd.deliverRest(from.Add(wait), exit.Add(wait))
+		exit = exit.Add(time.Since(from))
+	} else if countsRest {
+		sd.awaitFiles(begun.Add(timeout / 2)) // a full log never takes the last lines, and closing needs time too
+	}
+	err = errors.Join(err, sd.inputs.sources.StopFiles(exit))
+	chores.stop()
+	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), exit)
+	defer cancel()
+	left, failed := sd.stop(limit)
+	err = errors.Join(err, failed)
+	select { // a read may hang
+	case <-chores.done:
+	case <-limit.Done():
+	}
+	return left, err
+}
+
+// stop shuts down the other components, and counts what is not delivered. Intake has stopped, so the
+// cursor and the log no longer change when they are closed.
+func (sd *shutdown) stop(limit context.Context) (left remains, err error) {
+	for _, v := range sd.sinks.deliveries {
+		v.cancel()
+	}
+	for _, v := range sd.sinks.deliveries {
+		select {
+		case e := <-v.ended:
+			err = errors.Join(err, e)
+		case <-limit.Done():
+			v.log.Warn("a delivery did not finish in time; it will be retried at the next start")
+		}
+	}
+	quarantined := sd.reclaimer.quarantined.unreadable(limit, sd.storage.data) // first, because its records move to the dead letters
+	left = sd.remaining()
+	left.UnreadableSegments = quarantined
+	err = errors.Join(err, sd.outside.admin.Shutdown(limit))
+	if sd.outside.stopMetrics != nil {
+		if err := sd.outside.stopMetrics(limit); err != nil {
+			sd.log.Warn("cannot send the final metrics", "error", err)
+		}
+	}
+	closed := make(chan error, 1)
+	go func() { closed <- sd.release() }()
+	select {
+	case e := <-closed:
+		err = errors.Join(err, e)
+	case <-limit.Done():
+		err = errors.Join(err, errors.New("the log could not be closed in time; acked records are on disk"))
+	}
+	return left, err
+}
+
+// release closes everything that is open. It also works on a partly opened daemon.
+func (sd *shutdown) release() error {
+	var errs []error
+	if sd.outside.admin != nil {
+		errs = append(errs, sd.outside.admin.Close())
+	}
+	if sd.inputs.ingest != nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		if err := sd.inputs.ingest.Shutdown(ctx); err != nil && !errors.Is(err, context.Canceled) {
+			errs = append(errs, err)
+		}
+	}
+	errs = append(errs, sd.inputs.sources.Close())
+	for _, v := range sd.sinks.deliveries {
+		errs = append(errs, v.closeLetters())
+	}
+	if sd.sinks.consumers != nil {
+		errs = append(errs, sd.sinks.consumers.Close())
+	}
+	if sd.storage.wab != nil {
+		errs = append(errs, sd.storage.wab.Close())
+	}
+	for _, v := range sd.sinks.deliveries {
+		errs = append(errs, v.closeSink())
+	}
+	for _, store := range sd.sinks.removed {
+		errs = append(errs, store.Close())
+	}
+	if sd.reporter.trend.history != nil {
+		errs = append(errs, sd.reporter.trend.history.Close())
+	}
+	for _, dir := range sd.storage.dirs {
+		errs = append(errs, dir.Close())
+	}
+	return errors.Join(errs...)
+}

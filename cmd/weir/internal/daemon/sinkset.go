@@ -1,0 +1,282 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/fanout"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// sinkSet has the deliveries, and moves dead letters between them. Its fields are fixed once the daemon has opened.
+type sinkSet struct {
+	loggers
+	settings *settings
+	storage  *storage
+
+	started    time.Time
+	downstream *intake.Downstream
+	consumers  *fanout.Group       // the cursors other than the log's own
+	deliveries []*delivery         // one per sink, in configuration order
+	removed    []admin.LetterStore // of the sinks that are no longer configured
+	holds      map[string]string   // why a sink delivers nothing, by its name
+	lost       <-chan error        // receives the error of a drain that exits unexpectedly
+}
+
+// openDeliveries opens the sinks.
+func (set *sinkSet) openDeliveries(plan *inventory.Plan, former cursors) error {
+	cfg := plan.Config
+	set.holds = set.findHolds(&cfg)
+	replacesFormerSinks := !plan.UsesCursor(config.LogCursor) || len(set.holds) == 0
+	if replacesFormerSinks {
+		set.openConsumers(plan)
+	}
+	reports, _ := quarantine.List(set.storage.data) // the log has just read them
+	set.storage.damage.Recall(reports)
+	lost := make(chan error, 1)
+	for _, s := range cfg.AllSinks() {
+		v := &delivery{
+			name: s.Name, sources: cfg.SourcesFor(s, set.storage.routes), log: set.log, ended: make(chan error, 1), lost: lost,
+			overLimit: make(chan struct{}, 1), downstream: set.downstream,
+		}
+		outageLog := set.unlimited
+		if cfg.LabelsSinks() {
+			v.log, outageLog = set.log.With("sink", s.Name), outageLog.With("sink", s.Name)
+		}
+		v.outages = newOutages(outageLog, v.lastError)
+		set.deliveries = append(set.deliveries, v)
+		var err error
+		if v.dead, err = set.storage.openDeadLetters(cfg, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir())); err != nil {
+			return err
+		}
+		set.openAccount(v, cfg.CursorName(s), former)
+		sink, err := set.openSink(s, v)
+		if err != nil {
+			return err
+		}
+		if err := v.open(sink, set.drainOptions(cfg, s, v)); err != nil {
+			return err
+		}
+		if set.holds[s.Name] != "" {
+			v.pause(true)
+		}
+	}
+	set.rememberSink(&cfg)
+	set.logHints(&cfg)
+	set.lost = lost
+	set.storage.damage.Started()
+	if replacesFormerSinks {
+		set.closeFormerAccounts(plan, former)
+	}
+	set.rerouteLetters()
+	return set.openRemoved(cfg)
+}
+
+// openSink returns a sink that takes records as the log stores them.
+func (set *sinkSet) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
+	if reason := set.holds[s.Name]; reason != "" {
+		return heldSink{reason}, nil
+	}
+	sink, err := s.Open()
+	if err != nil {
+		return nil, err
+	}
+	able := sinks.AbilitiesOf(sink)
+	set.downstream.Add(able, set.storage.wab.Instance())
+	if able.LogTo != nil {
+		able.LogTo(v.log)
+	}
+	if able.Backlog != nil {
+		able.Backlog(0) // an edge connects at its first report; the next status has the figure
+	}
+	wrapped := set.storage.records.Wrap(v.watchContentType(s, sink))
+	return keepReloader(wrapped, sink), nil
+}
+
+// openConsumers opens the named cursors, and warns about sinks that were removed.
+func (set *sinkSet) openConsumers(plan *inventory.Plan) {
+	set.consumers = fanout.Open(fanout.Options{
+		FS: set.storage.data, Log: set.storage.wab, Names: slices.Sorted(maps.Keys(plan.Sources)), Sources: plan.Sources,
+		Failed: func(name string, shard int, err error) {
+			set.log.Warn("cannot read or store a sink's cursor; more records may be redelivered after a restart",
+				"sink", name, "shard", shard, "error", err)
+		},
+	})
+	for _, r := range set.consumers.Removed() {
+		set.unlimited.Warn("a sink was removed from the configuration; its backlog goes to the sinks that take its "+
+			"sources", "sink", r.Name, "records", r.Records)
+	}
+}
+
+func (set *sinkSet) drainOptions(cfg config.Config, s *config.Sink, v *delivery) drain.Options {
+	o := cfg.DrainOf(s)
+	if o.Linger == 0 {
+		o.Linger = -1 // no linger; to the drain, zero means the default
+	}
+	o.SourceSet = v.sources
+	o.SpillBusyKeys = true
+	o.OpenRecord = set.storage.records.ForFields()
+	o.Started, o.RetryAfterMax, o.StopTimeout = set.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
+	o.Observer = drain.Observer{
+		Changed: func(shard int, to drain.State, why string) {
+			v.log.Debug("delivery", "shard", shardLabel(shard), "state", to.String(), "why", why)
+			v.outages.changed(shard, to, why, time.Now())
+		},
+		DeadLettered: func(shard, n int, reason string) {
+			v.log.Warn("records were dead-lettered", "shard", shardLabel(shard), "records", n, "reason", reason)
+		},
+		Parked: func(shard, n int, reason string) {
+			v.log.Warn("records were parked and will be retried", "shard", shardLabel(shard), "records", n,
+				"reason", reason)
+		},
+		Warned: func(shard int, reason string) {
+			v.log.Warn("the endpoint accepted a request with a warning", "shard", shardLabel(shard), "reason", reason)
+		},
+		ItemsDiscarded: func(shard, n int, reason string) {
+			v.account.Count(tally.Items, uint64(n))
+			v.log.Warn("the endpoint discarded items of a request that it accepted", "shard", shardLabel(shard),
+				"items", n, "reason", reason)
+		},
+		Panicked: func(shard int, inSink bool, value any, stack []byte) {
+			v.log.Error("recovered from a panic in delivery",
+				"shard", shardLabel(shard), "in_sink", inSink, "value", value,
+				"stack", string(stack))
+		},
+	}
+	return o
+}
+
+// restartDeliveries replaces the drains and sinks that the changed keys affect, or all drains. The
+// other drains retry at once, as new ones do.
+func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all bool) error {
+	begins := func(prefix string) bool {
+		return slices.ContainsFunc(changed, func(key string) bool { return strings.HasPrefix(key, prefix) })
+	}
+	all = all || begins("drain.") || begins("shutdown_timeout")
+	isReplaced := func(i int, s *config.Sink) bool { return begins(cfg.SinkKeyPrefix(i) + s.Type + ".") }
+	for i, s := range cfg.AllSinks() {
+		if isReplaced(i, s) {
+			continue
+		}
+		if err := set.deliveries[i].reloadSink(); err != nil {
+			return fmt.Errorf("sink %s keeps its secrets, and no setting was changed: %w", s.Name, err)
+		}
+	}
+	fresh := make([]sinks.Sink, len(set.deliveries)) // nil keeps the current sink
+	for i, s := range cfg.AllSinks() {
+		if !isReplaced(i, s) {
+			continue
+		}
+		var err error
+		if fresh[i], err = set.openSink(s, set.deliveries[i]); err != nil {
+			for _, f := range fresh[:i] {
+				if f != nil {
+					err = errors.Join(err, f.Close())
+				}
+			}
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+	}
+	for i, s := range cfg.AllSinks() {
+		v := set.deliveries[i]
+		if fresh[i] == nil && !all && !begins(cfg.SinkKeyPrefix(i)+"drain.") {
+			v.drain.RetryNow() // the repair may be outside the configuration, such as in a password file
+			continue
+		}
+		if err := v.restart(fresh[i], set.drainOptions(cfg, s, v)); err != nil {
+			for _, f := range fresh[i+1:] {
+				if f != nil {
+					err = errors.Join(err, f.Close())
+				}
+			}
+			return err
+		}
+	}
+	return nil
+}
+
+// pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
+// reports whether the sink exists.
+func (set *sinkSet) pause(sink string, yes bool) bool {
+	found := false
+	for _, v := range set.deliveries {
+		if sink == "" || sink == v.name {
+			v.pause(yes || set.holds[v.name] != "")
+			found = true
+		}
+	}
+	return found
+}
+
+// letters returns the dead letters of each sink, with those of removed sinks first.
+func (set *sinkSet) letters() []admin.LetterStore {
+	all := slices.Clone(set.removed)
+	for _, v := range set.deliveries {
+		dropping := func(letters []record.Coordinate) error { return v.dropping(set.settings.config().WAB.Dir, letters) }
+		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead, Dropping: dropping})
+	}
+	return all
+}
+
+// endLinger implements admin.Options.EndLinger.
+func (set *sinkSet) endLinger() {
+	for _, v := range set.deliveries {
+		v.mu.Lock()
+		v.drain.EndLinger()
+		v.mu.Unlock()
+	}
+}
+
+// setAside implements admin.Options.SetAside.
+func (set *sinkSet) setAside(ctx context.Context, sink, prefix string) (ids []string, err error) {
+	prefix = strings.ToLower(strings.TrimPrefix(prefix, "sha256:"))
+	if len(prefix) < minIDDigits {
+		return nil, fmt.Errorf("give at least %d digits of the id that weir status names", minIDDigits)
+	}
+	for _, v := range set.deliveries {
+		v.mu.Lock()
+		current := v.drain
+		v.mu.Unlock()
+		for _, s := range current.Stats().Shards {
+			id := s.Blocking.ID
+			if sink != "" && sink != v.name || id == (record.ID{}) || !strings.HasPrefix(id.String(), "sha256:"+prefix) {
+				continue
+			}
+			if err := current.SetAside(ctx, id); err != nil {
+				return ids, err
+			}
+			v.log.Warn("an operator set a record aside", "shard", s.Shard, "id", id.String())
+			ids = append(ids, id.String())
+		}
+	}
+	if len(ids) == 0 {
+		return nil, fmt.Errorf("no record %q is in the way: weir status names those that are", prefix)
+	}
+	return ids, nil
+}
+
+// discard implements admin.Options.Discard.
+func (set *sinkSet) discard(ctx context.Context, sink string) (uint64, error) {
+	for _, v := range set.deliveries {
+		if v.name == sink {
+			n, err := v.discard(context.WithoutCancel(ctx), tally.Discarded, 0)
+			set.unlimited.Warn("an operator discarded a sink's backlog", "sink", sink, "records", n)
+			return n, err
+		}
+	}
+	return 0, fmt.Errorf("there is no sink %q: weir status lists the sinks", sink)
+}
