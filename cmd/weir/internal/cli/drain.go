@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"net/url"
+
+	"github.com/spf13/cobra"
+)
+
+// sinkNameFlag adds a flag that selects one of several sinks.
+func sinkNameFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("sink-name", "", "name of the sink, if there are several (default: all)")
+}
+
+func newDrain(s streams) *cobra.Command {
+	cmd := &cobra.Command{Use: "drain", Short: "Pause delivery, resume it, or wait until it is done"}
+	for _, verb := range []struct{ use, short string }{
+		{"pause", "Stop delivering; pushes are still accepted"},
+		{"resume", "Resume delivery"},
+	} {
+		sub := &cobra.Command{Use: verb.use, Short: verb.short, Example: "  weir drain " + verb.use}
+		sink := sinkNameFlag(sub)
+		postAndPrint(sub, s, func() string { return "/api/v1/drain/" + verb.use + "?sink=" + url.QueryEscape(*sink) })
+		cmd.AddCommand(sub)
+	}
+	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s), newDrainDiscard(s))
+	return cmd
+}
+
+func newDrainSetAside(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set-aside ID", Short: "Move a record that blocks delivery to the dead-letter queue",
+		Long: "Makes a dead letter of a failing record that is still in the WAL, so that delivery continues. Such a " +
+			"record blocks its shard with drain.never_overtake, or its key with drain.order_key, and weir status " +
+			"shows its id. With both settings, the key continues only when you also drop the dead letter. For a " +
+			"record that is already in the dead-letter queue, use weir deadletter drop. An id prefix is enough.",
+		Example: "  weir drain set-aside 5feceb66ffc8",
+		Args:    cobra.ExactArgs(1),
+	}
+	sink := sinkNameFlag(cmd)
+	postAndPrint(cmd, s, func() string {
+		return "/api/v1/drain/set-aside?" + url.Values{"sink": {*sink}, "id": {cmd.Flags().Arg(0)}}.Encode()
+	})
+	return cmd
+}

@@ -1,0 +1,62 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+func newReload(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "reload", Short: "Reload the daemon's configuration",
+		Example: "  weir reload\n  weir config check --config /etc/weir/weir.toml && weir reload",
+		Long: "Applies the settings that can change at run time, including the size limits, and retries failed " +
+			"deliveries immediately. It lists the settings that need a restart. An invalid configuration changes " +
+			"nothing. SIGHUP has the same effect. A failed reload or a pending restart also appears in weir " +
+			"status.",
+	}
+	asJSON := cmd.Flags().Bool("json", false, "print JSON")
+	withDaemonDespiteFaults(cmd, func(ctx context.Context, c *adminClient, faults error) error {
+		// The daemon reads even an invalid file, so that its status shows the failure.
+		body, err := c.request(ctx, http.MethodPost, "/api/v1/reload", nil)
+		if err != nil {
+			return cmp.Or(faults, err)
+		}
+		if *asJSON {
+			_, err := s.out.Write(body)
+			return err
+		}
+		var res admin.ReloadResult
+		if err := json.Unmarshal(body, &res); err != nil {
+			return fmt.Errorf("decode the daemon's response: %w", err)
+		}
+		if len(res.Changed) > 0 {
+			fmt.Fprintf(s.out, "changed: %s\n", strings.Join(res.Changed, ", "))
+		} else if len(res.NeedRestart)+len(res.Secrets) == 0 {
+			fmt.Fprintln(s.out, "nothing to change in the configuration; any failed delivery is retried now")
+		}
+		if len(res.Secrets) > 0 {
+			fmt.Fprintf(s.out, "applied the new secret in: %s\n", strings.Join(res.Secrets, ", "))
+		}
+		for _, problem := range slices.Concat(res.InvalidSecrets, res.Warnings) {
+			fmt.Fprintf(s.err, "warning: %s\n", problem)
+		}
+		if res.Deletes != "" {
+			fmt.Fprintf(s.out, "the change deletes %s\n", res.Deletes)
+		}
+		if len(res.NeedRestart) > 0 {
+			fmt.Fprintf(s.out, "changed in the configuration, needs a restart: %s\n",
+				strings.Join(res.NeedRestart, ", "))
+		}
+		return nil
+	})
+	return cmd
+}
