@@ -77,6 +77,8 @@ type Condition struct {
 	Source string `json:"source,omitempty"`
 	Fact   string `json:"fact"`
 	Remedy string `json:"remedy"`
+	// Personal means that Remedy can quote an order key, which must stay out of the log output.
+	Personal bool `json:"-"`
 	// Loss means that it stays until an operator acknowledges it.
 	Loss bool `json:"loss,omitempty"`
 	// Headline means that one of the answers shows it.

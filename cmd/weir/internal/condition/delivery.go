@@ -207,7 +207,8 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 	}
 	why = cmp.Or(s.limitHint(), s.orderHint(), why)
 	if busy := s.busyKey(); busy != "" {
-		why = busy + cmp.Or(s.limitHint(), s.orderHint(), "Other keys take turns with it")
+		s.reportKey("behind", fact, busy+cmp.Or(s.limitHint(), s.orderHint(), "Other keys take turns with it"))
+		return
 	}
 	if fresh := s.state.Fresh; fresh != nil {
 		why = fmt.Sprintf("New records are sent first, with a delay of %.1f s. %s", fresh.DelaySeconds, why)

@@ -29,7 +29,12 @@ func (s sinkJudge) stuckKeys() {
 	if keys.Stuck > 1 && len(keys.Worst) > 0 {
 		remedy += ". weir status --json lists more keys"
 	}
-	s.report("keys_stuck", admin.Warn, fact+".", remedy)
+	s.reportKey("keys_stuck", fact+".", remedy)
+}
+
+// reportKey reports a warning whose remedy can name a key.
+func (s sinkJudge) reportKey(name, fact, remedy string) {
+	s.add(admin.Condition{Name: name, Level: admin.Warn, Sink: s.state.Name, Fact: fact, Remedy: remedy, Personal: true})
 }
 
 func (s sinkJudge) adviceOnKey(k admin.StuckKey) string {
