@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/beat"
 )
 
 // worker is a goroutine of the drain: that of a shard, or that of the retry queue. It survives a panic in its loop.
@@ -42,7 +43,7 @@ func (w *worker) supervise(ctx context.Context, run func(context.Context) error)
 		if !errors.Is(err, errPanicked) {
 			return fmt.Errorf("drain: shard %d: %w", w.meter.shard, err)
 		}
-		wait.Sleep(ctx, w.restartInterval)
+		beat.Sleep(ctx, w.restartInterval)
 	}
 }
 

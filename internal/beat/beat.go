@@ -2,7 +2,10 @@
 // costs more than the checks do.
 package beat
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Interval is the time between two beats.
 const Interval = 2 * time.Second
@@ -21,3 +24,14 @@ func Delay(least time.Duration) time.Duration {
 
 // Next returns a channel that receives the next beat.
 func Next() <-chan time.Time { return time.After(Delay(0)) }
+
+// Sleep waits for d or until ctx is done. It reports whether ctx is still live.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

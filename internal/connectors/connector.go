@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/connectors/foreign"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/connector"
@@ -103,19 +104,9 @@ func (c *Connector) Run(ctx context.Context) {
 			return
 		}
 		c.setState(err)
-		if !sleep(ctx, retryDelay) {
+		if !beat.Sleep(ctx, retryDelay) {
 			return
 		}
-	}
-}
-
-// sleep reports whether d passed before ctx was canceled.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/connectors/foreign"
 	"github.com/weir-agent/weir/weida/connector"
 	"github.com/weir-agent/weir/weida/queue"
@@ -51,7 +52,7 @@ func (f *forwarder) forward(ctx context.Context, in *queue.Delivery) error {
 			if delay >= maxRejectedDelay { // shorter waits are ordinary backpressure
 				f.noteRefusal(err)
 			}
-			sleep(ctx, delay)
+			beat.Sleep(ctx, delay)
 		case refused && alone:
 			f.noteRefusal(err)
 			f.giveBack(in, err)

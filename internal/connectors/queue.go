@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/connectors/foreign"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
@@ -54,7 +55,7 @@ func (c *Connector) store(ctx context.Context, to *weida.Requester, m *connector
 			degraded = true
 			c.setState(fmt.Errorf("the queue takes no messages: %w", err))
 		}
-		if !sleep(ctx, delay) {
+		if !beat.Sleep(ctx, delay) {
 			return ctx.Err()
 		}
 		reply, err = to.Request(ctx, meta, m.Body)

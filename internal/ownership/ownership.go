@@ -10,9 +10,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
-	"unicode"
+
+	"github.com/weir-agent/weir/internal/shell"
 )
 
 // ErrForeign means that another user owns the file or directory, or can write to it.
@@ -50,24 +50,13 @@ func check(path string, info fs.FileInfo, chown, or string) error {
 	own, uid := uint32(os.Geteuid()), ownerOf(info)
 	if uid != own && uid != root {
 		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: %s %d %s",
-			path, uid, ErrForeign, chown, own, shellWord(path))
+			path, uid, ErrForeign, chown, own, shell.Word(path))
 	}
 	if othersCanWrite(path, info) {
 		return fmt.Errorf("%s has mode %#o: %w; run: chmod go-w %s%s", path, info.Mode().Perm(), ErrForeign,
-			shellWord(path), or)
+			shell.Word(path), or)
 	}
 	return nil
-}
-
-// shellWord quotes a path for a command that the user may paste.
-func shellWord(path string) string {
-	isSpecial := func(c rune) bool {
-		return !unicode.IsLetter(c) && !unicode.IsDigit(c) && !strings.ContainsRune("/._-", c)
-	}
-	if !strings.ContainsFunc(path, isSpecial) {
-		return path
-	}
-	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
 // Tighten takes write permission from group and others on a file or directory that the current user

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida"
 )
@@ -95,10 +96,5 @@ func (c *client) close(closeEndpoints func()) error {
 
 // pause waits for between half of d and d. It returns false if ctx is done first.
 func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d/2 + rand.N(d/2)):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return beat.Sleep(ctx, d/2+rand.N(d/2))
 }

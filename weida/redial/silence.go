@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
@@ -47,7 +48,7 @@ func (s *Peers) sitOut(sl *slot, c *session.Conn, link transport.Watched, heard 
 	ctx, cancel := context.WithCancel(sl.ctx)
 	var checks sync.WaitGroup
 	checks.Go(func() {
-		if !sleep(ctx, grace) {
+		if !beat.Sleep(ctx, grace) {
 			return
 		}
 		if s.Attach == nil { // a subscriber or pair has no callers that could use another peer
@@ -86,7 +87,7 @@ func (s *Peers) failOver(ctx context.Context, link transport.Watched) {
 			})
 		}
 		pings.Wait()
-		if !sleep(ctx, minPingInterval) {
+		if !beat.Sleep(ctx, minPingInterval) {
 			return
 		}
 	}
@@ -113,7 +114,7 @@ func (s *Peers) probe(ctx context.Context, sl *slot, c *session.Conn, link trans
 			}
 			link.Abandon()
 		}
-		if !sleep(ctx, delay(&s.Host.Options.Reconnect, attempt+1)) {
+		if !beat.Sleep(ctx, delay(&s.Host.Options.Reconnect, attempt+1)) {
 			return
 		}
 	}
@@ -134,15 +135,6 @@ func onlyFreshAnswers(ctx context.Context, fresh transport.Link, silent transpor
 	_, _ = fresh.AcceptUni(limited) // a refusal is a response too, and a timeout gives the longest allowance
 	lag := time.Since(began)
 	fresh.Close(transport.CodeNoError, "")
-	sleep(ctx, (lagAllowance-1)*lag)
+	beat.Sleep(ctx, (lagAllowance-1)*lag)
 	return !<-answered
-}
-
-// sleep waits for d, and reports whether ctx is still live.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -6,12 +6,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/shell"
 )
 
 const starterFlag = "sink-url"
@@ -53,7 +53,7 @@ func (c Config) runInit(cmd *cobra.Command, args []string) error {
 	if err := createConfig(file, text); err != nil {
 		return err
 	}
-	cmd.PrintErrf("%s written; start with: %s --config %s\n", file, c.Program, ShellWord(file))
+	cmd.PrintErrf("%s written; start with: %s --config %s\n", file, c.Program, shell.Word(file))
 	return nil
 }
 
@@ -86,14 +86,4 @@ func createConfig(file, text string) error {
 		return fmt.Errorf("configuration: %w", err)
 	}
 	return nil
-}
-
-var plainWord = regexp.MustCompile(`^[\w./-]+$`)
-
-// ShellWord quotes text for a command that the user may paste into a shell.
-func ShellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -54,7 +54,7 @@ func (c *call) AwaitRequest(ctx context.Context) error {
 	at := c.sender.Pacer.reserveRequest(time.Now())
 	if pause := time.Until(at); pause > 0 {
 		c.moved.Store(int64(at.Sub(c.permit.Started))) // the wait does not count toward the timeout
-		wait.Sleep(ctx, pause)
+		beat.Sleep(ctx, pause)
 	}
 	return context.Cause(ctx)
 }

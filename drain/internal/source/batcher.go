@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/turn"
-	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -167,7 +167,7 @@ func (r *Batcher) linger(ctx context.Context, b Batch, size int) (Batch, error) 
 			break
 		}
 		if early := time.Until(nextPoll); early > 0 {
-			wait.Sleep(due, early)
+			beat.Sleep(due, early)
 			r.turn.Wait()
 		}
 		if err := r.fill(&b, &size); err != nil {

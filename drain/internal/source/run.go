@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -66,7 +66,7 @@ func (r *Batcher) readWhile(ctx context.Context, to Consumer, matches func(*Batc
 			return err
 		case err != nil:
 			to.Failed(err)
-			wait.Sleep(ctx, RetryDelay)
+			beat.Sleep(ctx, RetryDelay)
 			continue
 		}
 		matched := matches(&b)

@@ -2,10 +2,7 @@
 // zero deadline means that only an event can end the wait.
 package wait
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 // Waker wakes a goroutine that receives from it. Wake-ups that come before it receives count as one.
 type Waker chan struct{}
@@ -18,16 +15,6 @@ func (w Waker) Wake() {
 	select {
 	case w <- struct{}{}:
 	default:
-	}
-}
-
-// Sleep waits until d has passed or ctx is done.
-func Sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
 	}
 }
 

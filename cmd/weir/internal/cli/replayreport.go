@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
+	"github.com/weir-agent/weir/internal/shell"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -46,12 +46,12 @@ func (f *replayFlags) printPlan(w io.Writer, plan *replay.Plan, to destination, 
 	for _, source := range slices.Sorted(maps.Keys(plan.Unrouted)) {
 		fmt.Fprintf(w, "skipping %s of source %s: the route that they were stored with no longer exists. If they are "+
 			"for this sink, pass --include-unrouted=%s\n", units.Count(plan.Unrouted[source], "record"),
-			sinks.CleanReason(source), shellWord(sinks.CleanReason(source)))
+			sinks.CleanReason(source), shell.Word(sinks.CleanReason(source)))
 	}
 	for _, route := range slices.Sorted(maps.Keys(plan.Gained)) {
 		fmt.Fprintf(w, "skipping %s of source %s: the sink's routes select records that the daemon did not route to "+
 			"it, and nothing shows that these were its own. If they are for this sink, pass --include-unrouted=%s\n",
-			units.Count(plan.Gained[route], "record"), sinks.CleanReason(route), shellWord(sinks.CleanReason(route)))
+			units.Count(plan.Gained[route], "record"), sinks.CleanReason(route), shell.Word(sinks.CleanReason(route)))
 	}
 	for _, route := range slices.Sorted(maps.Keys(plan.Unproven)) {
 		fmt.Fprintf(w, "warning: weir cannot know whether %s of source %s had a route to this sink, which was added "+
@@ -174,19 +174,10 @@ func commandWithoutResume(cmd *cobra.Command, o replay.Options) string {
 			values = list.GetSlice()
 		}
 		for _, value := range values {
-			words = append(words, "--"+f.Name+"="+shellWord(value))
+			words = append(words, "--"+f.Name+"="+shell.Word(value))
 		}
 	})
 	return strings.Join(words, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 // replayMeter shows the progress of a replay: in place on a terminal, and otherwise as occasional lines.

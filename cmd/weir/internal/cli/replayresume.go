@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
+	"github.com/weir-agent/weir/internal/shell"
 )
 
 const (
@@ -97,7 +98,7 @@ func saveResumeIn(dir, base string, left replay.Remainder) (line string, err err
 	if err != nil {
 		return "", err
 	}
-	line = base + " --resume=" + shellWord("@"+file.Name())
+	line = base + " --resume=" + shell.Word("@"+file.Name())
 	_, err = fmt.Fprintf(file, "# To continue, run:\n# %s\n%v;\n", line, left)
 	if err = errors.Join(err, file.Sync(), file.Close()); err != nil {
 		return "", errors.Join(err, os.Remove(file.Name()))

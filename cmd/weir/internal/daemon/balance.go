@@ -101,7 +101,7 @@ func (v *delivery) keepCensus(ctx context.Context) {
 		if err := v.account.TakeCensus(ctx); err != nil {
 			v.log.Debug("cannot count the backlog; retrying", "error", err)
 		}
-		if !pause(ctx, beat.Delay(reclaimShare*time.Since(begun))) {
+		if !beat.Sleep(ctx, beat.Delay(reclaimShare*time.Since(begun))) {
 			return
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
@@ -26,6 +25,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/shell"
 	"github.com/weir-agent/weir/internal/unixsocket"
 )
 
@@ -379,9 +379,9 @@ func pushCommand(cfg *config.Config, workingDir string) string {
 		payload = "'{}'" // it has no double quotes, which the log output would escape
 	}
 	socket := unixsocket.Dialable(cfg.Socket.Path)
-	push := "echo " + payload + " | weir push --socket " + command.ShellWord(socket)
+	push := "echo " + payload + " | weir push --socket " + shell.Word(socket)
 	if filepath.IsAbs(socket) {
 		return push
 	}
-	return "cd " + command.ShellWord(workingDir) + " && " + push
+	return "cd " + shell.Word(workingDir) + " && " + push
 }

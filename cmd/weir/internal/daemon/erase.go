@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
@@ -98,7 +99,7 @@ func (er *eraser) eraseLog(ctx context.Context, until time.Time, wait time.Durat
 	defer hurrying.Wait()
 	defer cancel()
 	hurrying.Go(func() {
-		for pause(ctx, eraseRetryInterval) {
+		for beat.Sleep(ctx, eraseRetryInterval) {
 			er.sinks.endLinger()
 			_ = er.sinks.storeCursors() // the log reports the failure
 		}
@@ -119,7 +120,7 @@ func awaitSpilled(ctx context.Context, store admin.LetterStore, until, deadline 
 	}
 	for _, id := range awaited {
 		for store.Has(id) {
-			if time.Now().After(deadline) || !pause(ctx, eraseRetryInterval) {
+			if time.Now().After(deadline) || !beat.Sleep(ctx, eraseRetryInterval) {
 				return fmt.Errorf("sink %s has yet to get the records of a busy order key: run weir drain wait, then "+
 					"weir erase again", store.Sink)
 			}
@@ -143,7 +144,7 @@ func (er *eraser) eraseLetters(ctx context.Context, store admin.LetterStore, wai
 			return !slices.ContainsFunc(now, func(n string) bool { return strings.HasPrefix(n, name) }) // or renamed
 		})
 		// Rewrite leaves the files alone while the queue is being listed.
-		if len(old) > 0 && (time.Now().After(deadline) || !pause(ctx, eraseRetryInterval)) {
+		if len(old) > 0 && (time.Now().After(deadline) || !beat.Sleep(ctx, eraseRetryInterval)) {
 			return fmt.Errorf("%s may still hold dropped records, because it is damaged or needs a missing key: "+
 				"restore the key, or delete the file if its name ends in .damaged", path.Join(dir, old[0]))
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -28,16 +29,6 @@ const (
 	retryInterval = time.Second
 )
 
-// pause waits for d, and reports whether ctx is still live.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // requeue durably gives each letter to the sinks that take its source. If wait is set, it waits for
 // space in their stores.
 func (set *sinkSet) requeue(ctx context.Context, letters []deadletter.Letter, wait bool) error {
@@ -48,7 +39,7 @@ func (set *sinkSet) requeue(ctx context.Context, letters []deadletter.Letter, wa
 			n, err := v.requeueSome(ctx, own)
 			if errors.Is(err, deadletter.ErrFull) && wait {
 				v.log.Warn("records are waiting for space in the dead-letter store", "error", err)
-				if pause(ctx, retryInterval) {
+				if beat.Sleep(ctx, retryInterval) {
 					continue
 				}
 			}
@@ -170,7 +161,7 @@ func (set *sinkSet) forward(ctx context.Context, from admin.LetterStore) {
 		}
 		if err != nil && ctx.Err() == nil {
 			set.log.Warn("cannot hand over the letters of a removed sink; retrying", "sink", from.Sink, "error", err)
-			pause(ctx, retryInterval)
+			beat.Sleep(ctx, retryInterval)
 		} else if version, err = from.WaitRequeued(ctx, version); err != nil {
 			return
 		}

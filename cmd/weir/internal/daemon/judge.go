@@ -74,7 +74,7 @@ const watchInterval = beat.Interval
 // watch keeps the log and the trends up to date until ctx is done.
 func (rp *reporter) watch(ctx context.Context) {
 	logged := 0
-	for pause(ctx, beat.Delay(0)) {
+	for beat.Sleep(ctx, beat.Delay(0)) {
 		hints := rp.Status(true).Hints // none ends before a restart
 		for ; logged < len(hints); logged++ {
 			rp.unlimited.Warn("a setting may not work as intended", "hint", hints[logged])

@@ -101,7 +101,7 @@ func (v *delivery) awaitFreePositions(ctx context.Context, records []record.Reco
 		if !keyed {
 			break
 		}
-		if !pause(ctx, retryInterval) {
+		if !beat.Sleep(ctx, retryInterval) {
 			return ctx.Err()
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -16,16 +17,6 @@ const (
 	// allCredit leaves the limit to the queue's max_unsettled, and to workMemory.
 	allCredit = 1 << 60
 )
-
-// pause waits for retryInterval, and reports whether ctx is still live.
-func pause(ctx context.Context) bool {
-	select {
-	case <-time.After(retryInterval):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // consume takes messages from one address of the queue until ctx is done or the source is closed.
 func (s *Source) consume(ctx context.Context, url string) {
@@ -40,7 +31,7 @@ func (s *Source) consume(ctx context.Context, url string) {
 			err = op.Err // without the long address
 		}
 		s.reach.failed(url, err, time.Now())
-		if !pause(ctx) {
+		if !beat.Sleep(ctx, retryInterval) {
 			return
 		}
 	}
@@ -122,7 +113,7 @@ func (s *Source) settle(ctx context.Context, t *weida.IncomingTransfer, a arriva
 	refused, err := appended.wait()
 	for err != nil {
 		s.hub.Trouble(err.Error())
-		if !pause(ctx) {
+		if !beat.Sleep(ctx, retryInterval) {
 			return // the queue takes it back when the link ends
 		}
 		appended = s.store.append(appended.failed)
