@@ -75,7 +75,7 @@ func (w *window) add(id ID, seq Seq) {
 		}
 	}
 	if w.newest-w.dropped == uint64(len(w.ring)) {
-		w.resize(16 + w.count + w.count/2)
+		w.resize(16 + min(3*w.count, w.size)*5/4)
 	}
 	w.push(id, seq)
 }

@@ -41,15 +41,18 @@ func (q *Queue) Step() []Op {
 	if len(q.inFlight) > 0 || len(q.ops) == 0 {
 		return nil
 	}
-	q.inFlight = append(q.retryOps, q.ops...)
-	q.retryOps, q.ops = nil, nil
+	q.retrySettlements()
+	q.inFlight = q.ops
+	q.ops = nil
 	return q.inFlight
 }
 
 // retrySettlements makes the failed settlements due, which otherwise wait for another change.
 func (q *Queue) retrySettlements() {
-	q.ops = append(q.retryOps, q.ops...)
-	q.retryOps = nil
+	if len(q.retryOps) > 0 {
+		q.ops = append(q.retryOps, q.ops...)
+		q.retryOps = nil
+	}
 }
 
 // Done completes the step in flight, if any, with the result of Store.Append, and returns the

@@ -12,7 +12,8 @@ import (
 
 // Log stores a queue's records. A Backlog never calls its methods concurrently.
 type Log interface {
-	// Append writes records in order, and returns a result for each once it is as safe as need says.
+	// Append writes records in order, and returns a result for each once it is as safe as need says. It does
+	// not retain them.
 	Append(records [][]byte, need Need) []Result
 	// Scan calls f for the records from one place to another, both included, or to the end if to is zero.
 	// A record is valid during the call. Scan skips only records that are gone for good. If it cannot
@@ -55,6 +56,8 @@ type Options struct {
 
 // Backlog is a queue's log and its index. It is safe for concurrent use.
 type Backlog struct {
+	encoders sync.Pool // holds one at most, and lets an idle queue lose it
+
 	log  Log
 	opts Options
 
@@ -84,7 +87,10 @@ func New(log Log, o Options) *Backlog { return &Backlog{log: log, opts: o, x: ne
 func (b *Backlog) Append(ops []broker.Op, refuse func(broker.Op) error) []error {
 	b.io.Lock()
 	defer b.io.Unlock()
-	var records [][]byte
+	step, reused := b.encoders.Get().(*encoder)
+	if !reused {
+		step = new(encoder)
+	}
 	errs, ends, need := make([]error, len(ops)), make([]int, len(ops)), Lazy
 	second := b.x.lastArrival().second
 	for i, op := range ops {
@@ -94,16 +100,18 @@ func (b *Backlog) Append(ops []broker.Op, refuse func(broker.Op) error) []error 
 		if errs[i] == nil {
 			if op.Arrived != 0 && op.Arrived != second {
 				second = op.Arrived
-				records = append(records, arrivalsRecord(op.Seq, arrival{op.Seq, second}))
+				step.records = append(step.records, arrivalsRecord(op.Seq, arrival{op.Seq, second}))
 			}
-			records = AppendOp(records, op)
+			step.add(op)
 			if op.Kind != broker.OpSettle || op.Confirmed {
 				need = Confirm
 			}
 		}
-		ends[i] = len(records)
+		ends[i] = len(step.records)
 	}
-	results := b.log.Append(records, need)
+	results := b.log.Append(step.records, need)
+	step.reset()
+	b.encoders.Put(step)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	begin, failed := 0, false

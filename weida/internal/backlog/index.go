@@ -235,6 +235,9 @@ func (w *idWindow) add(seq broker.Seq, id broker.ID) {
 	if id == (broker.ID{}) || w.size <= 0 {
 		return
 	}
+	if len(w.ids) == cap(w.ids) { // append would grow a long slice by only a quarter
+		w.ids = append(make([]KnownID, 0, min(16+4*len(w.ids), 2*w.size)), w.ids...)
+	}
 	if w.ids = append(w.ids, KnownID{seq, id}); len(w.ids) >= 2*w.size {
 		w.sorted()
 	}

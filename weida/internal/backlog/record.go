@@ -82,6 +82,10 @@ func appendIDs(b []byte, ids []KnownID) []byte {
 // AppendMessage appends the records of a message to dst, one per PartBytes of body and at least
 // one.
 func AppendMessage(dst [][]byte, seq broker.Seq, attempts uint64, m *broker.Message) [][]byte {
+	return appendMessage(dst, seq, attempts, m, func(size int) []byte { return make([]byte, 0, size) })
+}
+
+func appendMessage(dst [][]byte, seq broker.Seq, attempts uint64, m *broker.Message, allocate func(int) []byte) [][]byte {
 	kind, labels := byte(kindWithOrigin), []string{m.Topic, m.ContentType, m.TraceParent, m.TraceState, m.Origin}
 	if m.Origin == "" { // earlier releases can read it then
 		kind, labels = KindMessage, labels[:4]
@@ -90,7 +94,7 @@ func AppendMessage(dst [][]byte, seq broker.Seq, attempts uint64, m *broker.Mess
 	for _, label := range labels {
 		size += len(label)
 	}
-	b := appendNumbers(append(make([]byte, 0, size), kind), uint64(seq), attempts)
+	b := appendNumbers(append(allocate(size), kind), uint64(seq), attempts)
 	b = append(b, m.ID[:]...)
 	b = append(b, m.Known[:]...)
 	for _, label := range labels {
