@@ -78,7 +78,7 @@ func (r *Rig) AtFullHub(ctx context.Context, eventsEach int, period time.Duratio
 }
 
 // AwaitingConfirm returns the datagrams of both directions in a period, while a server withholds an edge's confirm.
-// The period begins when the request arrives.
+// A period of 30 s includes one timeout, and the resend.
 func (r *Rig) AwaitingConfirm(ctx context.Context, period time.Duration) (s report.Sample, datagrams int64, err error) {
 	server, err := weida.NewRuntime(weida.Options{
 		Capabilities: []uint64{uplink.TakesRequests},
@@ -102,6 +102,7 @@ func (r *Rig) AwaitingConfirm(ctx context.Context, period time.Duration) (s repo
 	if _, err := requests.Accept(ctx); err != nil {
 		return s, 0, err
 	}
+	sleep(ctx, period/2) // the new link finds its packet size
 	link.Datagrams.Store(0)
 	sleep(ctx, period)
 	s.Records = 1
