@@ -223,3 +223,16 @@ func TestNoSmallBatchFollowsAFailedOne(t *testing.T) {
 		}
 	}
 }
+
+func TestInOrderNoRecordFollowsOneThatIsTooLarge(t *testing.T) {
+	simulate(t, func(s *simulation) {
+		sink := checked(newSink(Options{URL: s.queue(1<<20, 0), MaxRecordBytes: 2000}, s.socket))
+		defer sink.Close()
+		batch := sinktest.BatchOf("before", strings.Repeat("x", 3000), "after")
+		batch.KeepOrder = true
+		out := sink.Deliver(s.Context(), batch)
+		if out[0].Verdict != sinks.Delivered || out[1].Verdict != sinks.Reject || !out[2].Unsent {
+			s.Errorf("got %+v", out)
+		}
+	})
+}
