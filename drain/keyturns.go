@@ -75,8 +75,8 @@ func hasOneKey(p *subBatch) bool {
 
 func (t *keyTurns) started(p *subBatch) { t.retriedLast[p.lane] = p.hasFailed() }
 
-// separate gives a key with its own quota its own sub-batch, if it is among the first n records of p. It reports whether
-// it has replaced p.
+// separate gives a key with its own quota its own sub-batch, if it is among the first n records of p. It reports
+// whether it has replaced p.
 func (t *keyTurns) separate(p *subBatch, n int) bool {
 	limited := t.pacer.KeysWithQuota(p.lane.ID().Stream, p.Keys[:n])
 	if len(limited) == 0 || hasOneKey(p) {

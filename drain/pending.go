@@ -39,8 +39,8 @@ func (w *pending) ack(kind tally.Kind, l *lane.Lane, records source.List) {
 	w.unblock(l, w.keys.Ack(records))
 }
 
-// enqueue adds p to the outbox. In a lane with keys, its turn comes after those that are ready now. If it has failed, it
-// no longer takes the place of a batch in the window.
+// enqueue adds p to the outbox. In a lane with keys, its turn comes after those that are ready now. If it has failed,
+// it no longer takes the place of a batch in the window.
 func (w *pending) enqueue(p *subBatch) {
 	w.turns++
 	p.turn = w.turns

@@ -12,7 +12,8 @@ func (c *Config) checkFreshFirst(l *setting.Loader, s *Sink) {
 		return
 	}
 	refuse := func(why string) {
-		l.Add(name, "cannot be used for sink %s, because %s: set fresh_first = false in its [sink.drain] section", s.Name, why)
+		l.Add(name, "cannot be used for sink %s, because %s: set fresh_first = false in its [sink.drain] section",
+s.Name, why)
 	}
 	warn := func(what string) { l.Warn(l.Origin(name), name, what) }
 	switch {

@@ -69,7 +69,8 @@ func (sd *shutdown) stop(limit context.Context) (left remains, err error) {
 			v.log.Warn("a delivery did not finish in time; it will be retried at the next start")
 		}
 	}
-	quarantined := sd.reclaimer.quarantined.unreadable(limit, sd.storage.data) // first, because its records move to the dead letters
+	// The quarantine comes first, because its records move to the dead letters.
+	quarantined := sd.reclaimer.quarantined.unreadable(limit, sd.storage.data)
 	left = sd.remaining()
 	left.UnreadableSegments = quarantined
 	err = errors.Join(err, sd.outside.admin.Shutdown(limit))
