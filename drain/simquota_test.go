@@ -176,7 +176,7 @@ func (c quotaCase) measure(t *testing.T, seed uint64) simResult {
 	return result
 }
 
-// promise returns the bounds that docs/guides/delivery.md, "Quotas", states.
+// promise returns the bounds of "Quotas" in docs/guides/delivery.md and docs/development/special-runs.md.
 func (c quotaCase) promise() (leastShare, mostRefusals float64) {
 	mostRefusals = map[int]float64{429: 1, 503: 4}[c.status]
 	switch {

@@ -9,6 +9,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md
           summary: "the weida broker on {{ $labels.instance }} is not responding"
           description: "Check systemctl status weida-broker and journalctl -u weida-broker."
       - alert: WeidaStoreFailing
@@ -17,6 +18,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md
           summary: "queue {{ $labels.queue }} cannot store messages"
           description: "The disk is full or failing. Run weida queue list for the cause."
       - alert: WeidaConnectorDegraded
@@ -25,6 +27,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/connectors.md
           summary: "connector {{ $labels.connector }} is not forwarding messages"
           description: "Run weida connector list for the cause."
       - alert: WeidaClusterNoQuorum
@@ -33,6 +36,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/cluster.md#monitor-the-cluster
           summary: "{{ $labels.instance }} cannot reach a majority of its cluster"
           description: "Start or reconnect the nodes that weida node list shows as unreachable."
       - alert: WeidaQueueNoQuorum
@@ -41,6 +45,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/cluster.md#monitor-the-cluster
           summary: "queue {{ $labels.queue }} has no quorum and is unavailable"
           description: "Start or reconnect the nodes that are down. Removing them can lose confirmed messages."
       - alert: WeidaQueueUnderReplicated
@@ -49,6 +54,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/cluster.md#monitor-the-cluster
           summary: "queue {{ $labels.queue }} has replicas that are not current"
           description: "Do not stop another node. Run weida node list to find the node that is down or catching up."
       - alert: WeidaNodeUnreachable
@@ -57,6 +63,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/cluster.md#monitor-the-cluster
           summary: "node {{ $labels.node }} is unreachable"
           description: "Start the node, repair its network, or replace it as docs/weida/cluster.md describes."
       - alert: WeidaNodeOvercommitted
@@ -65,5 +72,6 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/cluster.md#monitor-the-cluster
           summary: "the queues on node {{ $labels.node }} can outgrow its disk space"
           description: "Raise cluster.max_store, or lower a queue's max_bytes."

@@ -232,6 +232,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a, sink: search}
             exp_annotations:
+              runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
               summary: sink search on a has lost records that expired
               description: They were older than drain.max_age. Restore the endpoint. Then run weir acknowledge.
   - name: retention is short after files were removed while weir was stopped
@@ -249,6 +250,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
+              runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#retention-is-shorter-than-configured
               summary: a replay on a reaches back only 1m 24s
               description: Retained records were deleted early. weir status says whether for space, or by another program.
   - name: retention is short only after a loss, and not while it is still filling
@@ -269,6 +271,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
+              runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#retention-is-shorter-than-configured
               summary: a replay on a reaches back only 1m 24s
               description: Retained records were deleted early. weir status says whether for space, or by another program.
       - eval_time: 35m

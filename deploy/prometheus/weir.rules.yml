@@ -11,6 +11,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#weir-is-down
           summary: "weir on {{ $labels.instance }} is not responding"
           description: "Producers may not be getting acks. Check systemctl status weir and journalctl -u weir."
       - alert: WeirRefusesPushes
@@ -19,6 +20,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-is-full
           summary: "weir on {{ $labels.instance }} is refusing pushes"
           description: "A size limit was reached, the disk is full, or a shard cannot write. Run weir status for the cause."
       - alert: WeirSourceRefuses
@@ -27,6 +29,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-source-refuses-senders
           summary: "source {{ $labels.source }} on {{ $labels.instance }} keeps refusing senders"
           description: "Their records are not stored. Run weir status for the reason and the setting."
       - alert: WeirHubPeers
@@ -35,6 +38,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-hub-refuses-an-edge
           summary: "the hub on {{ $labels.instance }} refuses edges, or several edges share a key"
           description: "Refused edges keep their records until their buffers are full. Run weir status for the addresses."
       - alert: WeirCertificateExpires
@@ -43,6 +47,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "a certificate that weir on {{ $labels.instance }} depends on expires soon or has expired"
           description: "New connections fail after it expires. Run weir status for the certificate and the date."
       - alert: WeirSecretInvalid
@@ -51,6 +56,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "a secret or certificate file of weir on {{ $labels.instance }} is invalid"
           description: "A new connection or the next start may fail. Run weir status for the file."
       - alert: WeirDeduplicationWindowShort
@@ -59,6 +65,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "weir on {{ $labels.instance }} forgets producers or idempotency keys early"
           description: "A late resend is stored twice. Raise wab.max_writers, and restart weir."
       - alert: WeirSourceTurnsAway
@@ -67,6 +74,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-source-refuses-senders
           summary: "weir on {{ $labels.instance }} keeps turning some requests away"
           description: "No sink takes their path or signal, their signatures are wrong, or weir is at a limit. Run weir status for the reason."
       - alert: WeirFillsUp
@@ -75,6 +83,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-is-full
           summary: "the log on {{ $labels.instance }} uses over 80% of its size limit"
           description: "At 100%, weir refuses pushes. Restore the endpoint, or raise wab.max_bytes and run weir reload."
       - alert: WeirFillsUpSoon
@@ -83,6 +92,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-is-full
           summary: "the log on {{ $labels.instance }} will run out of space within a day"
           description: "Records are arriving faster than they are delivered. weir status says how much time is left."
       - alert: WeirFullWithinAnHour
@@ -91,6 +101,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-is-full
           summary: "the log on {{ $labels.instance }} will run out of space within an hour"
           description: "Then weir refuses pushes. Restore delivery, or give the log more space."
       - alert: WeirDiskLow
@@ -99,6 +110,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-is-full
           summary: "weir's file system on {{ $labels.instance }} is full"
           description: "weir is refusing pushes but still delivering. Free some space, and it resumes automatically."
       - alert: WeirDeliveryLate
@@ -107,6 +119,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-endpoint-is-down
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is failing or behind"
           description: "The endpoint is down or too slow. weir status shows the last error."
       - alert: WeirDeliveryHeld
@@ -115,6 +128,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-endpoint-rejects-everything
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is not delivering"
           description: "The endpoint rejects the credentials or address, the dead-letter store is full, or delivery has stopped. Run weir status."
       - alert: WeirPaused
@@ -123,6 +137,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is paused"
           description: "Delivery was paused with weir drain pause. Run weir drain resume to continue."
       - alert: WeirParked
@@ -131,6 +146,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#dead-letters
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has had parked records for 15 minutes"
           description: "The endpoint does not accept them, and weir keeps trying. weir deadletter list shows the reasons."
       - alert: WeirKeysStuck
@@ -139,6 +155,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#an-order-key-is-stuck
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has had stuck order keys for 5 minutes"
           description: "Later records of those keys wait. weir status names the keys and the reasons."
       - alert: WeirNewDeadLetters
@@ -147,6 +164,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#dead-letters
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has dead letters"
           description: "Inspect them with weir deadletter list, fix the cause, then requeue or drop them."
       - alert: WeirDeadLettersFull
@@ -155,6 +173,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#dead-letters
           summary: "the dead-letter store of sink {{ $labels.sink }} on {{ $labels.instance }} is nearly full"
           description: "Once it is full, rejected records stay in the log, and soon stop their shard. Raise drain.deadletter_max_bytes and run weir reload."
       - alert: WeirExpired
@@ -163,6 +182,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records that expired"
           description: "They were older than drain.max_age. Restore the endpoint. Then run weir acknowledge."
       - alert: WeirDiscarded
@@ -171,6 +191,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
           summary: "a sink on {{ $labels.instance }} has lost records"
           description: "weir status says how many, and why. Then run weir acknowledge."
       - alert: WeirEndpointDiscards
@@ -179,6 +200,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
           summary: "the endpoint of sink {{ $labels.sink }} on {{ $labels.instance }} discarded items"
           description: "They are not sent again. Find the reasons in weir's log. Then run weir acknowledge."
       - alert: WeirKeyMissing
@@ -187,6 +209,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-key-is-missing
           summary: "records on {{ $labels.instance }} need a key that is not configured"
           description: "weir key list names it. Put it back and run weir reload."
       - alert: WeirDamage
@@ -195,6 +218,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#damage
           summary: "weir on {{ $labels.instance }} found damaged bytes"
           description: "See weir quarantine list, and check the disk. Then run weir acknowledge."
       - alert: WeirRecordsLost
@@ -203,6 +227,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records to damage"
           description: "weir quarantine salvage prints what is still readable. Check the disk. Then run weir acknowledge."
       - alert: WeirRecordsUnknown
@@ -211,6 +236,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} cannot account for some records"
           description: "They are missing from the dead-letter queue. Restore its files, or run weir acknowledge."
       - alert: WeirRestartLosesLines
@@ -219,6 +245,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#tailed-files
           summary: "weir on {{ $labels.instance }} holds deleted files with unread lines"
           description: "Do not restart weir. Restore delivery, or raise wab.max_bytes and run weir reload."
       - alert: WeirConfigurationNotApplied
@@ -227,6 +254,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-configuration-change-is-not-applied
           summary: "weir on {{ $labels.instance }} is not running with its latest configuration"
           description: "A reload failed, or a setting needs a restart. Run weir status."
       - alert: WeirStorageFault
@@ -235,6 +263,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#reads-fail
           summary: "weir on {{ $labels.instance }} cannot read or maintain its log"
           description: "Nothing is lost yet. Run weir status, and check the disk."
       - alert: WeirFollowedLinesLost
@@ -243,6 +272,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#tailed-files
           summary: "A followed file on {{ $labels.instance }} went away before weir had read it"
           description: "Keep more rotations, or rotate by renaming. Then run weir acknowledge."
       - alert: WeirFollowedPath
@@ -251,6 +281,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#tailed-files
           summary: "a followed path on {{ $labels.instance }} matches nothing or cannot be read"
           description: "weir status names the path."
       - alert: WeirSinkHangs
@@ -259,6 +290,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has hung calls"
           description: "The endpoint accepts connections but does not respond."
       - alert: WeirSinkFallback
@@ -267,6 +299,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is using its fallback"
           description: "Records are delivered. weir status says why the preferred way fails."
       - alert: WeirFieldUnmatched
@@ -275,6 +308,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} uses a field that no recent record has"
           description: "Records are delivered without that value. weir status names the field."
       # It lasts until a replay reaches back for the whole period again, or for a day after the last loss.
@@ -286,6 +320,7 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#retention-is-shorter-than-configured
           summary: "a replay on {{ $labels.instance }} reaches back only {{ $value | humanizeDuration }}"
           description: "Retained records were deleted early. weir status says whether for space, or by another program."
       # These two watch the disk's record over time, which is not a state of weir.
@@ -295,6 +330,7 @@ groups:
         labels:
           severity: critical
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-fails-or-is-slow
           summary: "writes are failing on {{ $labels.instance }}, step {{ $labels.step }}"
           description: "The affected records were nacked; acked records are intact. Check the disk: dmesg, smartctl."
       - alert: WeirSlowDisk
@@ -303,5 +339,6 @@ groups:
         labels:
           severity: warning
         annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-fails-or-is-slow
           summary: "p99 sync latency is above 500 ms on {{ $labels.instance }}"
           description: "Every durable ack waits for a sync. Check what else is writing to the disk."

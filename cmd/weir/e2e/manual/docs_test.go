@@ -39,7 +39,7 @@ func TestGeneratedDocsAreCurrent(t *testing.T) {
 	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, text)
 	}
-	for _, name := range []string{"configuration.md", "commands.md", "metrics.md"} {
+	for _, name := range []string{"configuration.md", "commands.md", "metrics.md", "admin-api.md"} {
 		want, err := os.ReadFile(filepath.Join(out, name))
 		if err != nil {
 			t.Fatal(err)
@@ -105,7 +105,7 @@ func testedDocs(t *testing.T) []string {
 	out := []string{"../../../../README.md"}
 	for _, file := range slices.Concat(files, nested) {
 		switch strings.TrimPrefix(file, "../../../../docs/") {
-		case "reference/configuration.md", "reference/commands.md": // generated
+		case "reference/commands.md": // generated
 		case "weida/broker-configuration.md", "weida/commands.md": // generated
 		case "reference/performance.md", "weida/library.md": // tested elsewhere
 		default:

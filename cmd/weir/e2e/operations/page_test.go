@@ -290,7 +290,9 @@ func TestPage(t *testing.T) {
 			v.screenshot("page-" + c.name)
 			v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 			v.awaitRefreshes(1)
-			v.screenshot("page-" + c.name + "-phone")
+			if c.name == "loss" {
+				v.screenshot("page-loss-phone")
+			}
 			if width := eval[int](v, "document.documentElement.scrollWidth"); width != 390 {
 				t.Errorf("on a phone the page is %d wide, want 390", width)
 			}
@@ -437,7 +439,6 @@ func TestBrokerPage(t *testing.T) {
 	v.screenshot("page-broker")
 	v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	v.until("innerWidth === 390")
-	v.screenshot("page-broker-phone")
 	if width := eval[int](v, "document.documentElement.scrollWidth"); width != 390 {
 		t.Errorf("on a phone the page is %d wide, want 390", width)
 	}

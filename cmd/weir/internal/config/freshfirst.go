@@ -13,7 +13,7 @@ func (c *Config) checkFreshFirst(l *setting.Loader, s *Sink) {
 	}
 	refuse := func(why string) {
 		l.Add(name, "cannot be used for sink %s, because %s: set fresh_first = false in its [sink.drain] section",
-s.Name, why)
+			s.Name, why)
 	}
 	warn := func(what string) { l.Warn(l.Origin(name), name, what) }
 	switch {

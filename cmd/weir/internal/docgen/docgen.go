@@ -22,8 +22,12 @@ func write(man, docs string) error {
 	if docs == "" {
 		return nil
 	}
+	settings, err := withExamples(configuration())
+	if err != nil {
+		return err
+	}
 	for name, text := range map[string]string{
-		"configuration.md": configuration(), "metrics.md": series(),
+		"configuration.md": settings, "admin-api.md": adminAPI(), "metrics.md": series(),
 		"commands.md": reference.Commands(cli.Root(), "Commands", ""),
 	} {
 		if err := os.WriteFile(filepath.Join(docs, name), []byte(text), 0o644); err != nil {

@@ -1,4 +1,4 @@
-// Command docgen generates the man pages and the command, configuration and metrics references.
+// Command docgen generates the man pages and the references of commands, settings, metrics and admin routes.
 package main
 
 import (
@@ -9,7 +9,7 @@ import (
 
 func main() {
 	man := flag.String("man", "", "directory for the manual pages")
-	docs := flag.String("docs", "", "directory for configuration.md, commands.md and metrics.md")
+	docs := flag.String("docs", "", "directory for the references")
 	flag.Parse()
 	if err := write(*man, *docs); err != nil {
 		fmt.Fprintln(os.Stderr, err)
