@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/wab"
 )
