@@ -151,6 +151,9 @@ func (h *history) operateKeys() {
 	for _, stuck := range h.drain.KeyStats().Worst {
 		h.dropBad(stuck.ID)
 	}
+	for _, queue := range h.drain.KeyStats().Longest { // without other traffic, its first record is not parked
+		h.dropBad(queue.First)
+	}
 }
 
 // startKeyed starts a drain whose record n has the key keys[n], or a key of its own if there are fewer keys.

@@ -181,3 +181,34 @@ func runSpills(t *testing.T, seed uint64) {
 		s.fail("live", "letters are left: %+v", s.drain.KeyStats())
 	}
 }
+
+func TestAnOutageParksNoSpilledRecord(t *testing.T) {
+	for _, outage := range []*simAnswer{&sim500, &simLater} {
+		deterministically(t, func(t *testing.T) {
+			s, _ := startSpilled(t, simConfig{})
+			s.locked(func() { s.e.outage = outage })
+			s.wait(3 * time.Minute)
+			if state := s.drain.Stats().Requeued.State; s.everParked() > 0 || state != drain.Retrying {
+				t.Errorf("%s: %d records are parked, and the state is %v", outage.name, s.everParked(), state)
+			}
+			s.endOutage()
+			s.wantAllWithin(2 * time.Minute)
+		})
+	}
+}
+
+func TestADiscardSparesSpilledRecordsThatHaveArrived(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s, _ := startSpilled(t, simConfig{})
+		s.wait(100 * ms)
+		s.drain.Pause()
+		s.wait(50 * ms)
+		if s.dead.Stats().Letters == int64(len(s.missing())) {
+			t.Fatal("no removal is pending")
+		}
+		discarded, err := s.drain.Discard(t.Context(), 0)
+		if err != nil || discarded != uint64(len(s.missing())) {
+			t.Errorf("%d discarded, of %d: %v", discarded, len(s.missing()), err)
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -40,7 +41,7 @@ func (q *Queue) oldestBacklog(n int) (oldest map[int][]record.Coordinate, failed
 	oldest = map[int][]record.Coordinate{}
 	for letter, err := range q.store.List() {
 		failed = cmp.Or(failed, err)
-		if err == nil && letter.IsBacklog() {
+		if err == nil && letter.IsBacklog() && !q.isFinished(letter.ID) {
 			oldest[letter.Shard] = append(oldest[letter.Shard], letter.Coordinate)
 			n--
 		}
@@ -51,10 +52,19 @@ func (q *Queue) oldestBacklog(n int) (oldest map[int][]record.Coordinate, failed
 	return oldest, failed
 }
 
+// isFinished reports whether a letter has been delivered or has expired, and only awaits its removal.
+func (q *Queue) isFinished(id record.ID) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.index.letters[deadletter.RefOf(id)].finished
+}
+
 func (q *Queue) discard(ctx context.Context, shards Shards, letters []record.Coordinate) (int, error) {
 	q.removing <- struct{}{}
 	defer func() { <-q.removing }()
-	letters = slices.DeleteFunc(letters, func(l record.Coordinate) bool { return !q.store.Has(l.ID) })
+	letters = slices.DeleteFunc(letters, func(l record.Coordinate) bool {
+		return !q.store.Has(l.ID) || q.isFinished(l.ID)
+	})
 	ids := make([]record.ID, len(letters))
 	for i := range letters {
 		ids[i] = letters[i].ID

@@ -73,6 +73,9 @@ func (x *index) add(of route.Stream, letters []deadletter.Letter, keys []order.I
 		if letter.Died.Before(now) {
 			e.Failed = letter.Died // with its monotonic clock reading
 		}
+		if IsBacklog(letter) { // nothing has failed, so calls need not start small
+			l.size = anySize
+		}
 		switch {
 		case w.inOrder:
 			l.queue.AddInOrder(e)

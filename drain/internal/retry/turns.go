@@ -125,16 +125,22 @@ func (t keyTurns) failed(e *entry, f send.Failure, v send.Result) {
 
 // mayBeTransient reports whether a spilled letter gets another attempt before it counts as parked, as it would in
 // the log.
-func (t keyTurns) mayBeTransient(e *entry, f send.Failure, v send.Result) bool {
+func (t keyTurns) mayBeTransient(e *entry, isBacklog bool, f send.Failure, v send.Result) bool {
 	letter := t.index.letters[e.Key]
-	failures := letter.failures
-	if failures == nil || e.Reason != schedule.Spilled || f.Class.Objects() || v.RetryAfter > 0 {
+	if letter.failures == nil || e.Reason != schedule.Spilled || f.Class.Objects() {
 		return false
 	}
-	if f.Class == blame.Throttled && letter.lane.keys.hasMoved[letter.key] {
-		return v.Ended.Sub(failures.since) < quotaPatience
+	since := letter.failures.since
+	mayBeOutage := !letter.lane.queue.LastSuccess().Start.After(since.Add(time.Second)) // it may have begun gradually
+	switch {
+	case isBacklog && mayBeOutage:
+		return true
+	case v.RetryAfter > 0:
+		return false
+	case f.Class == blame.Throttled && letter.lane.keys.hasMoved[letter.key]:
+		return v.Ended.Sub(since) < quotaPatience
 	}
-	return v.Ended.Sub(failures.since) < order.Transient
+	return v.Ended.Sub(since) < order.Transient
 }
 
 // pause postpones a letter that has failed alone, and is back in the schedule.

@@ -48,6 +48,9 @@ func (w *worker) step(now time.Time) send.Next {
 		if page == nil && l.calls == 0 && noneIsDue {
 			w.disk.dropCache(l)
 			next = wait.Earliest(next, due)
+			if isPostponed := l.stream.Rule.Keyed() && l.queue.Spilled() > 0; isPostponed {
+				status.Health = worse(status.Health, l.health())
+			}
 			continue
 		}
 		for sent := w.loop.MaySend() && w.disk.keepsUp(); sent; {
@@ -55,15 +58,20 @@ func (w *worker) step(now time.Time) send.Next {
 			again, sent = w.sendNext(l, now)
 			status.NextAttempt = wait.Earliest(status.NextAttempt, again)
 		}
-		if health := l.health(); health.State > status.Health.State {
-			status.Health = health
-		}
+		status.Health = worse(status.Health, l.health())
 	}
 	next = wait.Earliest(next, w.disk.startJob(now)) // letters may have expired
 	status.Loop = w.loop.Status()
 	status.Records = w.inFlight
 	w.reporter.Stepped(status)
 	return send.Next{At: wait.Earliest(next, status.NextAttempt), Busy: len(w.index.adopted) > 0, Done: w.disk.closed}
+}
+
+func worse(a, b send.Health) send.Health {
+	if b.State > a.State {
+		return b
+	}
+	return a
 }
 
 // sendNext starts a call for the letters of l that are due. If it cannot, it returns false and when to try again.
@@ -234,7 +242,7 @@ func (w *worker) failed(c attempt, f send.Failure, v send.Result) {
 	changes := &w.disk.changes
 	for _, i := range f.Records {
 		e := c.entries[i]
-		if w.turns.mayBeTransient(e, f, v) {
+		if w.turns.mayBeTransient(e, IsBacklog(c.letters[i]), f, v) {
 			l.queue.Return([]*entry{e})
 			w.turns.pause(l, e, v)
 			continue

@@ -111,11 +111,15 @@ func findRecords(ctx context.Context, s streams, cfg *config.Config, q locate.Qu
 	for _, r := range found.Records {
 		for i := range r.Sinks {
 			f := &r.Sinks[i]
-			if f.State == locate.Waiting || f.State == locate.Parked {
+			switch f.State {
+			case locate.Parked:
 				f.Reason += queueOfKey(&st, r, f.Sink)
-			}
-			if f.State == locate.Waiting {
-				f.Reason += whyWaiting(&st, f.Sink)
+			case locate.Waiting:
+				queue := queueOfKey(&st, r, f.Sink)
+				f.Reason += queue
+				if queue == "" || st.Paused || slices.ContainsFunc(st.Conditions, condition.Outage) {
+					f.Reason += whyWaiting(&st, f.Sink)
+				}
 			}
 		}
 	}

@@ -74,7 +74,7 @@ func (s sinkJudge) busyKey() string {
 	}
 	for _, q := range s.state.OrderKeys.Longest {
 		isLong := int64(q.Records) > s.state.Balance.Waiting/longShare
-		if isLong && !q.Stuck && q.AgeSeconds >= s.state.OldestAgeSeconds/2 {
+		if isLong && q.AgeSeconds >= s.state.OldestAgeSeconds/2 {
 			return "An order key is busy: " + q.Describe() + ". A key gets one request at a time. "
 		}
 	}

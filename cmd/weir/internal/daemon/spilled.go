@@ -12,8 +12,8 @@ import (
 // they were still in the log.
 
 // withRetryQueue returns the state of a shard whose spilled records the retry queue is sending.
-func withRetryQueue(shard, retries drain.ShardStats) drain.ShardStats {
-	shard.WaitsForLetters = false
+func withRetryQueue(shard, retries drain.ShardStats, allAreStuck bool) drain.ShardStats {
+	shard.WaitsForLetters = allAreStuck && (shard.WaitsForLetters || shard.State == drain.Idle)
 	if shard.State == drain.Idle {
 		shard.State = max(retries.State, drain.Delivering)
 		shard.Trouble = retries.Trouble
@@ -25,13 +25,16 @@ func withRetryQueue(shard, retries drain.ShardStats) drain.ShardStats {
 	return shard
 }
 
-// addSpilled takes the append time of the oldest spilled record that is not stuck, or the zero time.
-func addSpilled(sh *admin.SinkShard, spilled deadletter.Backlog, oldest time.Time) {
+// addSpilled takes the append time of the oldest spilled record that is not stuck, or the zero time. keys may be nil.
+func addSpilled(sh *admin.SinkShard, spilled deadletter.Backlog, oldest time.Time, keys *admin.OrderKeys) {
 	sh.SpilledRecords = spilled.Letters
 	sh.BacklogRecords += spilled.Letters
 	sh.BacklogBytes += spilled.Bytes
 	if spilled.Letters > 0 && !oldest.IsZero() {
 		sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, time.Since(oldest).Seconds())
+	}
+	if spilled.Letters > 0 && oldest.IsZero() && keys != nil && len(keys.Longest) > 0 {
+		sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, keys.Longest[0].AgeSeconds)
 	}
 }
 

@@ -180,8 +180,8 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 	v.mu.Unlock()
 	for i, w := range logs {
 		dr, spilled := drained.Shards[i], v.dead.BacklogOf(w.Shard)
-		if spilled.Letters > 0 && !oldestSpilled.IsZero() {
-			dr = withRetryQueue(dr, drained.Requeued)
+		if spilled.Letters > 0 {
+			dr = withRetryQueue(dr, drained.Requeued, oldestSpilled.IsZero())
 		}
 		sh := admin.SinkShard{
 			Shard: w.Shard, Confirmed: admin.Position(w.Confirmed),
@@ -191,7 +191,7 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 		if w.BacklogRecords > 0 {
 			sh.OldestAgeSeconds = max(0, oldestAge(w, dr, linger).Seconds())
 		}
-		addSpilled(&sh, spilled, oldestSpilled)
+		addSpilled(&sh, spilled, oldestSpilled, st.OrderKeys)
 		st.Shards = append(st.Shards, sh)
 		st.BacklogRecords += sh.BacklogRecords
 		st.BacklogBytes += sh.BacklogBytes
