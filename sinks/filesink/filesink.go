@@ -30,6 +30,7 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -190,6 +191,9 @@ func (o *output) useJournal(opts Options) (release func() error, err error) {
 	}, nil
 }
 
+// KeepsOrder implements sinks.KeepsOrder.
+func (s *Sink) KeepsOrder() bool { return true }
+
 // Deliver writes the records of b and returns when they are on stable storage. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(b.Records))
@@ -198,6 +202,7 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 		lines = new([]byte)
 	}
 	*lines = s.encode((*lines)[:0], b, out)
+	inorder.SkipAfterRejection(b, out)
 	o := sinks.Outcome{Verdict: sinks.Delivered}
 	var spans []span
 	for i := range b.Records {
@@ -214,11 +219,11 @@ func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 			out[i] = o
 		}
 	}
-	return out
+	return inorder.Finish(b, out)
 }
 
 // encode appends a line for each record of b. Records that the format cannot encode get a Reject in
-// out.
+// out. With b.KeepOrder, the lines end there.
 func (s *Sink) encode(dst []byte, b sinks.Batch, out []sinks.Outcome) []byte {
 	for i := range b.Records {
 		r := &b.Records[i]
@@ -231,6 +236,9 @@ func (s *Sink) encode(dst []byte, b sinks.Batch, out []sinks.Outcome) []byte {
 			out[i] = sinks.Outcome{
 				Verdict: sinks.Reject, Isolated: true,
 				Reason: "the record contains a line feed or carriage return, which format lines does not allow",
+			}
+			if b.KeepOrder {
+				return dst
 			}
 		}
 	}

@@ -58,7 +58,9 @@ func (p *plan) insert(ctx context.Context, c *sql.Conn, rows []sqlsink.Row, prog
 		if o.Verdict != sinks.Reject {
 			return err
 		}
-		*row.Outcome = o
+		if proceed := sqlsink.RejectFirst(rows[i:], o); !proceed {
+			break
+		}
 	}
 	return nil
 }

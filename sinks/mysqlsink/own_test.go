@@ -27,6 +27,10 @@ func TestTheUsersOwnTable(t *testing.T) {
 	table := "CREATE TABLE orders (record_id varchar(71), N int NOT NULL, who varchar(8), at datetime(1), paid bit, " +
 		"tags json, PRIMARY KEY (at, record_id), UNIQUE (n, at))" + fmt.Sprintf(partitions, 2030)
 	for _, user := range []string{"weir", "writer"} {
+		t.Run("order as "+user, func(t *testing.T) {
+			empty := func(t *testing.T) sinks.Sink { return open(t, user, table) }
+			sqltest.WantOrderKept(t, empty, func() int { return len(server.Rows("SELECT n, record_id FROM orders")) })
+		})
 		t.Run(user, func(t *testing.T) {
 			sqltest.WantOrdersOnce(t, open(t, user, table), true)
 			got := fmt.Sprint(server.Rows("SELECT n, concat_ws('|', who, at, paid+0, tags) FROM orders ORDER BY n"))

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -154,7 +155,7 @@ func (s *Sink) Close() error {
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
-		ReportsProgress: true, IgnoresBatchKey: true,
+		ReportsProgress: true, IgnoresBatchKey: true, KeepsOrder: true,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
 	}
 }
@@ -166,11 +167,15 @@ func (s *Sink) check(_ context.Context, _ int, r *record.Record) string {
 
 // Deliver inserts the records of b with one statement. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	return inorder.Finish(b, s.deliver(ctx, b))
+}
+
+func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(b.Records) == 0 {
 		return nil
 	}
 	out := make([]sinks.Outcome, len(b.Records))
-	n := len(sqlsink.Keep(b.Records, out, s.opts.checkPayload))
+	n := len(sqlsink.Sendable(b, out, s.opts.checkPayload))
 	if n == 0 {
 		return out
 	}

@@ -54,6 +54,16 @@ func TestTheUsersOwnTable(t *testing.T) {
 		"policy": "GRANT ALL ON orders TO writer; ALTER TABLE orders ENABLE ROW LEVEL SECURITY; " +
 			"CREATE POLICY p ON orders FOR INSERT WITH CHECK (true)",
 	} {
+		t.Run("order with "+name, func(t *testing.T) {
+			conn := server.Connect()
+			empty := func(t *testing.T) sinks.Sink { return open(t, table, otherKey, rights) }
+			sqltest.WantOrderKept(t, empty, func() (rows int) {
+				if err := conn.QueryRow(t.Context(), "SELECT count(*) FROM orders").Scan(&rows); err != nil {
+					t.Error(err)
+				}
+				return rows
+			})
+		})
 		for _, key := range []string{"", otherKey} {
 			t.Run(name, func(t *testing.T) {
 				sqltest.WantOrdersOnce(t, open(t, table+";"+key, rights), key != "")

@@ -99,7 +99,9 @@ func (c *session) insertEach(ctx context.Context, rows []sqlsink.Row, progress f
 		if o.Verdict != sinks.Reject {
 			return err
 		}
-		*rows[i].Outcome = o
+		if proceed := sqlsink.RejectFirst(rows[i:], o); !proceed {
+			break
+		}
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -79,17 +80,33 @@ type Row struct {
 	Values []*string
 	// Outcome is the record's place in the result of Deliver.
 	Outcome *sinks.Outcome
+
+	keepOrder bool
+}
+
+// RejectFirst gives o to the first of the rows, and reports whether the others may still be inserted. If not, they
+// have their outcomes too.
+func RejectFirst(rows []Row, o sinks.Outcome) (proceed bool) {
+	*rows[0].Outcome = o
+	if !rows[0].keepOrder {
+		return true
+	}
+	for _, row := range rows[1:] {
+		*row.Outcome = inorder.Skipped()
+	}
+	return false
 }
 
 // Rows returns the records of b that have no outcome in out. It stores a Reject in out for those that fail
-// rule, or have a value that its column cannot take. A time is in UTC, and is followed by zone.
+// rule, or have a value that its column cannot take. A time is in UTC, and is followed by zone. With
+// b.KeepOrder, the rows end at the first rejected record.
 func Rows(b sinks.Batch, out []sinks.Outcome, rule Rule, reader *field.Reader, fields []Field, zone string) []Row {
 	rows := make([]Row, 0, len(b.Records))
 	for i := range b.Records {
 		if out[i].Verdict != sinks.Invalid {
 			continue
 		}
-		row := Row{Record: &b.Records[i], Outcome: &out[i]}
+		row := Row{Record: &b.Records[i], Outcome: &out[i], keepOrder: b.KeepOrder}
 		reason := ""
 		if rule != nil {
 			reason = rule(row.Payload)
@@ -99,6 +116,7 @@ func Rows(b sinks.Batch, out []sinks.Outcome, rule Rule, reader *field.Reader, f
 		}
 		if reason != "" {
 			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(reason)}
+			inorder.SkipAfterRejection(b, out)
 			continue
 		}
 		rows = append(rows, row)

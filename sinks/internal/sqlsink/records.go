@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/sinks/internal/jsonscan"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -34,6 +35,16 @@ func Keep(records []record.Record, out []sinks.Outcome, rule Rule) []record.Reco
 		kept = append(kept, records[i])
 	}
 	return kept
+}
+
+// Sendable is like Keep. With b.KeepOrder, it skips the records after the first that fails rule.
+func Sendable(b sinks.Batch, out []sinks.Outcome, rule Rule) []record.Record {
+	kept := Keep(b.Records, out, rule)
+	if len(kept) == len(b.Records) {
+		return kept
+	}
+	inorder.SkipAfterRejection(b, out)
+	return Keep(b.Records, out, nil)
 }
 
 // Fill gives o to the records that have no outcome, and returns out.
