@@ -27,7 +27,8 @@ func (a *attempts) start(p *subBatch, permit *pace.Permit, finish func(*subBatch
 		a.meter.update(func(st *ShardStats) { st.Retried += uint64(p.Len()) })
 	}
 	p.lane.CallStarted(permit, p.history)
-	a.loop.Call(permit, batch, p.lane.Rule(), func(v send.Result) pace.Failure {
+	rule := a.pending.router.Plan.ForCall(p.lane.Rule(), p.Keys)
+	a.loop.Call(permit, batch, rule, func(v send.Result) pace.Failure {
 		p.lane.CallEnded(permit)
 		return finish(p, v)
 	})

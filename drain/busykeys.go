@@ -63,7 +63,7 @@ func (b *busyKeys) review(now time.Time) {
 	b.long = nil
 	if w.keysAreInTheWay() {
 		call := w.router.Batch
-		if !w.router.Able.KeepsOrder {
+		if !w.router.Plan.KeepsOrderNow() {
 			call.Records = 1
 		}
 		b.long = w.keys.Long(w.tracker.Horizon(), call, now.Add(-slowAfter))

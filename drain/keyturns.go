@@ -97,7 +97,7 @@ const quietShare = 8
 func (t *keyTurns) fill(p *subBatch, limit pace.Size, now time.Time) *subBatch {
 	w, l := t.pending, p.lane
 	limit = pace.Size{Records: min(limit.Records, w.router.Batch.Records), Bytes: min(limit.Bytes, w.router.Batch.Bytes)}
-	if l.Rule().Call != order.Prefix || !t.isPartial(p, limit) || !t.pacer.HasRoom(l.ID(), now) {
+	if !w.router.Plan.KeepsOrderNow() || !t.isPartial(p, limit) || !t.pacer.HasRoom(l.ID(), now) {
 		return p
 	}
 	parts := t.partsOfCall(p, limit)

@@ -69,7 +69,7 @@ func (w *pending) dropAcked() {
 
 // mustWait tells, for each record of a call, whether an earlier record with its key keeps it from being sent.
 func (w *pending) mustWait(l *lane.Lane, records source.List) []bool {
-	return w.keys.MustWait(records, l.Rule(), w.retries.KeysInStore(l.ID(), records.Keys))
+	return w.keys.MustWait(records, w.router.Plan.Current(l.Rule()), w.retries.KeysInStore(l.ID(), records.Keys))
 }
 
 // block blocks the records of p that must wait, if any of its first n must. It reports whether it has replaced p.

@@ -32,6 +32,10 @@ type Abilities struct {
 	// KeepsOrder says that the sink obeys Batch.KeepOrder. Where that is needed, any other sink gets one
 	// record in a call.
 	KeepsOrder bool
+	// KeepsOrderNow, unless it is nil, reports whether the destination supports KeepsOrder at present. While it does
+	// not, the drain forms calls as for any other sink. Batch.KeepOrder must still be obeyed, if only by leaving all
+	// but one record Unsent. It must be fast and safe for concurrent use.
+	KeepsOrderNow func() bool
 	// ReportsProgress says that the sink calls Batch.Progress. The context of its calls then has no
 	// deadline, and is canceled only after a time without progress.
 	ReportsProgress bool

@@ -110,6 +110,39 @@ func (p *Plan) guardedCall() Call {
 	return Alone
 }
 
+// KeepsOrderNow reports whether the sink keeps the order within a call at present.
+func (p *Plan) KeepsOrderNow() bool {
+	return p.able.KeepsOrder && (p.able.KeepsOrderNow == nil || p.able.KeepsOrderNow())
+}
+
+// Current returns the rule by which a lane forms its next call.
+func (p *Plan) Current(rule Rule) Rule {
+	if rule.Call == Prefix && !p.KeepsOrderNow() {
+		rule.Call = Alone
+	}
+	return rule
+}
+
+// ForCall returns the rule for a call with those keys, which may have been formed before Current changed.
+func (p *Plan) ForCall(rule Rule, keys []ID) Rule {
+	current := p.Current(rule)
+	if current != rule && hasRepeatedKey(keys) {
+		return rule
+	}
+	return current
+}
+
+func hasRepeatedKey(keys []ID) bool {
+	seen := make(map[ID]bool, len(keys))
+	for _, key := range keys {
+		if key != 0 && seen[key] {
+			return true
+		}
+		seen[key] = true
+	}
+	return false
+}
+
 // ReceiverNeedsOrder reports whether the hub that the sink sends to asks, at present, for one call at a time in each
 // lane that is not Sequential.
 func (p *Plan) ReceiverNeedsOrder() bool { return p.able.NeedsOrder != nil && p.able.NeedsOrder() }

@@ -9,11 +9,12 @@ import (
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
 )
 
-// errNoBatches means that the peer takes only single messages.
+// errNoBatches means that the peer takes only single messages, or no ordered batches.
 var errNoBatches = errors.New("the peer takes no batches")
 
 // unsentError is a failure before any part of a batch was sent.
@@ -25,6 +26,7 @@ func (e unsentError) Unwrap() error { return e.error }
 type request struct {
 	records   []uplink.Record
 	isInquiry bool
+	isOrdered bool
 }
 
 // sendBatches sends the records that have no outcome yet, in as few batches as the limits allow, until one fails.
@@ -34,7 +36,6 @@ func (a *attempt) sendBatches() (understood bool) {
 	for len(records) > 0 && a.stop.Load() == nil {
 		n, confirm, refused, err := a.sendFirst(records)
 		if errors.Is(err, errNoBatches) {
-			a.sink.needsOrder.Store(false)
 			return false
 		}
 		a.batch.Progress()
@@ -46,6 +47,9 @@ func (a *attempt) sendBatches() (understood bool) {
 		a.conclude(places[:n], a.sink.confirmOutcome(confirm))
 		for _, r := range refused {
 			a.conclude(places[r.First:r.First+r.Count], refusalOutcome(r))
+		}
+		if a.batch.KeepOrder && len(refused) > 0 {
+			a.conclude(places[refused[0].First+1:n], inorder.Skipped())
 		}
 		records = records[n:]
 		places = places[n:]
@@ -123,7 +127,7 @@ func (a *attempt) sendFirst(records []uplink.Record) (
 			return n, confirm, refused, err
 		}
 	}
-	confirm, refused, err = a.exchangeAndAdapt(request{records: records[:n]})
+	confirm, refused, err = a.exchangeAndAdapt(request{records: records[:n], isOrdered: a.batch.KeepOrder && n > 1})
 	return n, confirm, refused, err
 }
 
@@ -198,10 +202,11 @@ func (s *Sink) encode(r request) (_ weida.Meta, body []byte) {
 	} else {
 		header, body = s.codec.Encode(r.records)
 	}
+	header.Ordered = r.isOrdered
 	header.Backlog = s.backlog.current.Load()
 	s.backlog.told.Store(header.Backlog)
 	return weida.Meta{
-		ContentType: s.set.ContentType, ContentLen: uint64(len(body)), Topic: s.set.Topic, Needs: uplink.TakesRequests,
+		ContentType: s.set.ContentType, ContentLen: uint64(len(body)), Topic: s.set.Topic, Needs: header.Needs(),
 		Extensions: []weida.Extension{{Key: uplink.BatchExtension, Value: header.String()}},
 	}, body
 }

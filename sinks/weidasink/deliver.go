@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/flow"
+	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -62,11 +63,19 @@ func (s *Sink) deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 			}
 		}
 	}
-	if understood := a.sendBatches(); !understood {
+	inorder.SkipAfterRejection(b, a.out)
+	understood := a.sendBatches()
+	if !understood && b.KeepOrder {
+		s.orderSupport.noteMissing()
+		a.keepOnlyFirst()
+		understood = a.sendBatches()
+	}
+	if !understood {
+		s.needsOrder.Store(false)
 		a.sendSingly()
 	}
 	a.fillUnsent()
-	return a.out
+	return inorder.Finish(b, a.out)
 }
 
 // write writes the whole body of a request.

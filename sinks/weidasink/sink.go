@@ -66,6 +66,8 @@ type Sink struct {
 	needsOrder atomic.Bool  // the last confirm asked for it, or none has come yet
 	confirmed  atomic.Int64 // time of the last confirm in Unix nanoseconds, or 0
 
+	orderSupport orderSupport
+
 	log atomic.Pointer[slog.Logger] // for stalls; nil until Abilities.LogTo is called
 
 	dialLock   chan struct{} // lets one caller dial at a time
@@ -142,7 +144,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		ReportsProgress: true, Forwards: true, Stream: opening.Streams(streamOf),
 		Identity: s.key, Fallback: s.Fallback, Backlog: s.reportBacklog, LogTo: s.log.Store,
 		PerSender: true, NeedsOrder: s.needsOrder.Load,
-		IgnoresBatchKey: true,
+		IgnoresBatchKey: true, KeepsOrder: true, KeepsOrderNow: s.orderSupport.isAssumed,
 	}
 }
 

@@ -68,7 +68,7 @@ func (s *simulation) queue(maxBytes int, maxDiskBytes int64) string {
 	store := checked(wabstore.Open("", wabstore.Options{Log: log, SlackBytes: 1}))
 	s.Cleanup(func() { _ = store.Close() })
 	l := s.runtime(weida.Options{
-		Capabilities: []uint64{queues.BatchCapability},
+		Capabilities: []uint64{queues.BatchCapability, queues.OrderedBatchCapability},
 		Offered:      weida.Guarantees{Acknowledgement: weida.AckStored, Durability: weida.Flushed},
 	}).Listener()
 	q := queues.QueueOptions{Path: path, Store: store, Config: queues.Config{Bytes: maxBytes}}
@@ -198,7 +198,7 @@ func TestOneFullQueueDoesNotShrinkTheBatchesForAnother(t *testing.T) {
 func TestNoSmallBatchFollowsAFailedOne(t *testing.T) {
 	for _, final := range []bool{false, true} {
 		b := newBroker(t, brokerOptions{
-			runtime: weida.Options{Capabilities: []uint64{uplink.TakesRequests}},
+			runtime: weida.Options{Capabilities: []uint64{uplink.TakesRequests, uplink.TakesOrdered}},
 			handler: func(n int, r *weida.IncomingRequest, _ []byte) {
 				if n == 0 {
 					_ = r.Refuse(uplink.CodeLater, "full")

@@ -18,6 +18,10 @@ import (
 // message for each record, which is slow and loses the records' origins.
 const BatchCapability = uplink.TakesRequests
 
+// OrderedBatchCapability belongs beside BatchCapability if the stores obey Op.Chained, as all of this module do.
+// Without it, weir puts only one record of an order key into a batch.
+const OrderedBatchCapability = uplink.TakesOrdered
+
 // requestContentType marks a message whose body is one of weir's stored HTTP requests.
 const requestContentType = "application/vnd.weir.request+cbor"
 
@@ -80,7 +84,7 @@ func (s *queueServer) handleBatch(ctx, replyCtx context.Context, in *weida.Incom
 		s.answerInquiry(replyCtx, in, header.Inquiry)
 		return
 	}
-	b := s.admitBatch(messages)
+	b := s.admitBatch(messages, header.Ordered)
 	defer s.replyDone()
 	<-b.done // storeLoop completes every admission, even after ctx is canceled
 	var refused uplink.Refusals
@@ -200,7 +204,8 @@ func messagesOf(records []uplink.Record, meta *weida.IncomingMeta, sender string
 }
 
 // admitBatch adds the messages that fit to the queue, all in one step of the store. The caller calls replyDone.
-func (s *queueServer) admitBatch(messages []*Message) *batchAdmission {
+// An ordered batch ends at the first message that does not fit.
+func (s *queueServer) admitBatch(messages []*Message, ordered bool) *batchAdmission {
 	b := &batchAdmission{errs: make([]error, len(messages)), left: len(messages), done: make(chan struct{})}
 	if len(messages) == 0 {
 		close(b.done)
@@ -209,9 +214,14 @@ func (s *queueServer) admitBatch(messages []*Message) *batchAdmission {
 	s.update(func(q *Queue) {
 		s.pendingReplies++
 		q.ops = slices.Grow(q.ops, len(messages))
+		firstOp := len(q.ops)
 		for i, m := range messages {
 			a := &admissions[i]
 			*a = admission{batch: b, place: i, bytes: uint64(len(m.Body))}
+			if ordered && i > 0 && b.errs[i-1] != nil {
+				s.completeLocked(a, 0, uplink.ErrAfterRefused)
+				continue
+			}
 			// Other messages have reserved their room, and a one-way message cannot be told that it is gone.
 			takesReserved := q.Free() >= m.charge() && q.Free()-s.reading < m.charge()
 			if takesReserved {
@@ -221,6 +231,9 @@ func (s *queueServer) admitBatch(messages []*Message) *batchAdmission {
 			seq, duplicate, err := q.Admit(m)
 			a.duplicate = duplicate
 			s.awaitStoreLocked(a, seq, err)
+		}
+		for i := firstOp + 1; i < len(q.ops); i++ {
+			q.ops[i].Chained = ordered
 		}
 	})
 	return b

@@ -35,7 +35,8 @@ func Forward(meta *weida.IncomingMeta, producer weida.PeerIdentity) (weida.Meta,
 		h.Extensions = append(h.Extensions, weida.Extension{Key: wire.ExactLengthExtension})
 	}
 	if batch, is := meta.Extension(uplink.BatchExtension); is {
-		h.Needs = uplink.TakesRequests
+		announced, _ := uplink.ParseHeader(batch) // the owner refuses a header that is invalid
+		h.Needs = announced.Needs()
 		h.Extensions = append(h.Extensions, weida.Extension{Key: uplink.BatchExtension, Value: batch},
 			weida.Extension{Key: uplink.SenderExtension, Value: senderOf(producer)})
 	}

@@ -186,7 +186,7 @@ func (n *Node) listen() error {
 			IdleTimeout:              5 * time.Second, // a dead node holds the deliveries to its consumers this long
 		},
 		Reconnect:    weida.ReconnectPolicy{Never: true},
-		Capabilities: []uint64{broker.BatchCapability, lease.Capability},
+		Capabilities: []uint64{broker.BatchCapability, broker.OrderedBatchCapability, lease.Capability},
 		Log:          stall.OnlyStalls(n.opts.Log),
 	}
 	var err error

@@ -320,7 +320,7 @@ func (e *proxy) exchange(ctx context.Context, in *weida.IncomingRequest) error {
 		refusePermanently(in, wire.ReasonMalformed, err)
 		return nil
 	}
-	if meta.Needs == uplink.TakesRequests {
+	if meta.Needs == uplink.TakesRequests || meta.Needs == uplink.TakesOrdered {
 		name := in.Body().Peer().String()
 		if clients := e.node.opts.Clients; clients != nil {
 			name = clients.Name(in.Body().Peer())
@@ -368,8 +368,8 @@ func (e *proxy) forward(ctx context.Context, r *route, meta weida.Meta, head []b
 	case err == nil:
 	case r.ctx.Err() != nil, errors.Is(err, weida.ErrConnectionLost):
 		return errNotSent
-	case errors.Is(err, weida.ErrUnsupported): // the producer then sends single messages
-		return in.Refuse(weida.CodeUnsupported, "the node that serves the queue takes no batches")
+	case errors.Is(err, weida.ErrUnsupported): // the producer then sends unordered batches, or single messages
+		return in.Refuse(weida.CodeUnsupported, "the node that serves the queue takes no such batches")
 	default:
 		return in.Refuse(weida.CodeRejected, err.Error())
 	}

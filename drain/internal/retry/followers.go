@@ -70,9 +70,6 @@ func (k *keyOrder) lacksNext(c attempt) bool {
 // extend adds followers to a call whose sink delivers no record after one that fails.
 func (k *keyOrder) extend(c *attempt, room pace.Size) {
 	l := c.lane
-	if !l.stream.Rule.Keyed() || l.stream.Rule.Call != order.Prefix {
-		return
-	}
 	l.visitFollowers(k.movingKeys(c.entries), room.Records, func(next follower) bool {
 		letter := l.cache.get(next.Value.ref)
 		known, isScheduled := k.index.letters[next.Value.ref]

@@ -103,8 +103,10 @@ func (w *worker) sendNext(l *lane, now time.Time) (again time.Time, ok bool) {
 	c.letters = letters[:c.batch().Fitting(limit)]
 	c.entries = l.queue.Take(len(c.letters), now)
 	if l.stream.Rule.Keyed() && w.sender.Pacer.HasRoom(l.Lane, now) {
-		taken := c.batch().Size()
-		w.keys.extend(&c, pace.Size{Records: limit.Records - taken.Records, Bytes: limit.Bytes - taken.Bytes})
+		if w.sender.Router.Plan.KeepsOrderNow() {
+			taken := c.batch().Size()
+			w.keys.extend(&c, pace.Size{Records: limit.Records - taken.Records, Bytes: limit.Bytes - taken.Bytes})
+		}
 		for _, e := range c.entries {
 			c.keys = append(c.keys, w.index.letters[e.Key].key)
 		}
@@ -118,7 +120,8 @@ func (w *worker) sendNext(l *lane, now time.Time) (again time.Time, ok bool) {
 	l.callStarted(permit, c.keys)
 	w.inFlight += batch.Len()
 	b := sinks.Batch{Shard: l.Shard, Records: batch.Records, Key: record.BatchKey(batch.Records), Attempt: 1}
-	w.loop.Call(permit, b, l.stream.Rule, func(v send.Result) pace.Failure { return w.finish(c, v) })
+	rule := w.sender.Router.Plan.ForCall(l.stream.Rule, c.keys)
+	w.loop.Call(permit, b, rule, func(v send.Result) pace.Failure { return w.finish(c, v) })
 	w.disk.readAhead(c, now)
 	return time.Time{}, true
 }

@@ -49,7 +49,7 @@ func (r *Router) CallSize(p *pace.Pace, of Stream) pace.Size {
 	if r.requestsInARow() {
 		limit.Records = p.RequestsPerCall(of.Number)
 	}
-	if of.Rule.Call == order.Alone && of.Rule.Sequential() {
+	if r.Plan.Current(of.Rule).Call == order.Alone && of.Rule.Sequential() {
 		limit.Records = 1
 	}
 	if r.requestsInARow() && of.Rule.Keyed() {

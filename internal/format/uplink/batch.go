@@ -32,6 +32,19 @@ type Header struct {
 	Backlog uint64
 	// Inquiry, unless it is 0, asks whether a payload of that many bytes would be stored. The batch has no records.
 	Inquiry int
+	// Ordered asks the receiver to refuse all records after the first that it refuses.
+	Ordered bool
+}
+
+// orderedFlag is the bit for Header.Ordered.
+const orderedFlag = 1
+
+// Needs returns the capability that the receiver of a request with this header must have.
+func (h Header) Needs() uint64 {
+	if h.Ordered {
+		return TakesOrdered
+	}
+	return TakesRequests
 }
 
 // String returns the encoded header.
@@ -39,8 +52,11 @@ func (h Header) String() string {
 	b := binary.AppendUvarint(nil, uint64(h.Records))
 	b = binary.AppendUvarint(b, uint64(h.Bytes))
 	b = binary.AppendUvarint(b, h.Backlog)
-	if h.Inquiry > 0 {
+	if h.Inquiry > 0 || h.Ordered {
 		b = binary.AppendUvarint(b, uint64(h.Inquiry))
+	}
+	if h.Ordered {
+		b = binary.AppendUvarint(b, orderedFlag)
 	}
 	return string(b)
 }
@@ -59,8 +75,13 @@ func ParseHeader(text string) (Header, error) {
 			records, size, MaxRecords, MaxBytes)
 	}
 	h := Header{Records: int(records), Bytes: int(size), Backlog: backlog}
-	if inquiry, _ := binary.Uvarint(c.rest); records == 0 && inquiry <= record.MaxBytes { // 0 if it is absent
+	inquiry, n := binary.Uvarint(c.rest) // 0 if it is absent
+	if records == 0 && inquiry <= record.MaxBytes {
 		h.Inquiry = int(inquiry)
+	}
+	if n > 0 {
+		flags, _ := binary.Uvarint(c.rest[n:])
+		h.Ordered = flags&orderedFlag != 0
 	}
 	return h, nil
 }

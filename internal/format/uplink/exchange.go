@@ -12,6 +12,8 @@ const (
 	// from a queue.
 	TakesRequests   = 0x77656903
 	TakesDeliveries = 0x77656904
+	// TakesOrdered is the capability of a peer that has TakesRequests and obeys Header.Ordered.
+	TakesOrdered = 0x77656907
 	// SilentFilter is subscribed to by a cluster node while the consumer that it relays is not responding. It gets
 	// no credit, so it has no effect on an owner that does not know it.
 	SilentFilter = "_weida.silent"

@@ -2,6 +2,7 @@ package uplink
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 )
 
@@ -10,6 +11,9 @@ const (
 	// MaxConfirmBytes is the most that encoded Refusals take.
 	MaxConfirmBytes = MaxRecords * (maxReasonBytes + 8)
 )
+
+// ErrAfterRefused is the reason for the records of an ordered batch that follow a refused one.
+var ErrAfterRefused = errors.New("an earlier record of the batch was refused")
 
 // Refusal names Count records of a batch that were not stored, from the one at First.
 type Refusal struct {

@@ -21,6 +21,7 @@ const (
 type room struct {
 	left    float64
 	segment float64 // bytes
+	refused bool    // the last op
 }
 
 // room returns the lesser of what the log's limit and the disk leave. Confirmed segments count as used
@@ -66,7 +67,8 @@ func (r *room) take(op broker.Op) error {
 	case broker.OpAttempt:
 		need = attemptRoom
 	}
-	if left < need {
+	r.refused = left < need || op.Chained && r.refused
+	if r.refused {
 		return ErrFull
 	}
 	r.left = left

@@ -71,7 +71,9 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	rt, err := weida.NewRuntime(weida.Options{
 		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
-		Offered: cluster.Guarantees(), Capabilities: []uint64{broker.BatchCapability}, Log: stall.OnlyStalls(log),
+		Offered:      cluster.Guarantees(),
+		Capabilities: []uint64{broker.BatchCapability, broker.OrderedBatchCapability},
+		Log:          stall.OnlyStalls(log),
 	})
 	if err != nil {
 		return err

@@ -157,7 +157,9 @@ func (d *daemon) open() error {
 	if d.runtime, err = weida.NewRuntime(weida.Options{
 		Limits: c.Broker.limits(), LinkMemory: int(c.Broker.LinkMemory),
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
-		Offered: c.offer(), Capabilities: []uint64{broker.BatchCapability}, Log: stall.OnlyStalls(d.log),
+		Offered:      c.offer(),
+		Capabilities: []uint64{broker.BatchCapability, broker.OrderedBatchCapability},
+		Log:          stall.OnlyStalls(d.log),
 	}); err != nil {
 		return err
 	}

@@ -13,13 +13,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/orderkeys"
+	"github.com/weir-agent/weir/cmd/weir-bench/internal/uplinks"
 )
 
 // orderBench is the command order.
 type orderBench struct {
 	common
 	out                          io.Writer
-	weir                         string
+	weir, postgres               string
 	records, waiting, uniqueKeys int
 	duration, skewedFor          time.Duration
 }
@@ -32,11 +33,14 @@ func newOrder(out io.Writer) *cobra.Command {
 		Use: "order", Short: "Compare delivery with drain.order_key to unordered delivery",
 		Long: "The cases are: 1000 keys in turn, 1000 keys at random, a stuck key, eight hanging keys, an import " +
 			"of 200 B, an import of 2 kB, Zipf keys, unique keys, unique keys without delay, and a recovered key. " +
-			"The endpoint takes 50 ms, except in the last two.",
+			"The endpoint takes 50 ms, except in the last two. Two more cases compare the key with " +
+			"max_in_flight = 1: Zipf keys to PostgreSQL, and Zipf keys to a hub 40 ms away.",
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&b.weir, "weir", "bin/weir", "binary to benchmark")
 	flags.StringVar(&b.dir, "dir", "", "directory for the data (default: current directory)")
+	flags.StringVar(&b.postgres, "postgres", "",
+		"URL of a database that needs no password, in which psql may create a table")
 	flags.IntVar(&b.records, "records", 100_000, "backlog for the cases with 1000 keys")
 	flags.IntVar(&b.waiting, "waiting", 100_000, "records of the keys that are stuck, hang or import")
 	flags.IntVar(&b.uniqueKeys, "unique-keys", 1_000_000, "backlog for the cases with unique keys")
@@ -64,6 +68,8 @@ func newOrder(out io.Writer) *cobra.Command {
 			b.compare(ctx, "unique keys", b.uniqueKeys, orderLatency, unique),
 			b.compare(ctx, "unique keys without delay", b.uniqueKeys, 0, unique),
 			b.recovered(ctx, "a recovered key"),
+			b.toPostgres(ctx, "Zipf keys to PostgreSQL"),
+			b.toHub(ctx, "Zipf keys to a hub 40 ms away"),
 		)
 	}
 	return cmd
@@ -152,5 +158,46 @@ func (b *orderBench) recovered(ctx context.Context, name string) error {
 		return err
 	}
 	_, err = fmt.Fprintf(b.out, "%s: %.0f records/s, %.2f of its rate from the log\n", name, rate, rate/fromLog.PerSecond)
+	return err
+}
+
+func (b *orderBench) toPostgres(ctx context.Context, name string) error {
+	if b.wants(name) && b.postgres == "" {
+		_, err := fmt.Fprintf(b.out, "%s: skipped, because --postgres names no server\n", name)
+		return err
+	}
+	return b.batched(name, func(r *uplinks.Rig, k uplinks.Keyed) (time.Duration, error) {
+		return r.KeyedToPostgres(ctx, k, b.postgres)
+	})
+}
+
+func (b *orderBench) toHub(ctx context.Context, name string) error {
+	return b.batched(name, func(r *uplinks.Rig, k uplinks.Keyed) (time.Duration, error) {
+		return r.KeyedToHub(ctx, k, 40*time.Millisecond)
+	})
+}
+
+// batched delivers a backlog with Zipf keys one batch at a time, and then with the order key.
+func (b *orderBench) batched(name string, run func(*uplinks.Rig, uplinks.Keyed) (time.Duration, error)) error {
+	if !b.wants(name) {
+		return nil
+	}
+	var rates []float64
+	for _, byKey := range []bool{false, true} {
+		dir, remove, err := b.workDir()
+		if err != nil {
+			return err
+		}
+		rig := &uplinks.Rig{Weir: b.weir, Dir: dir}
+		took, err := run(rig, uplinks.Keyed{Events: b.records, NextKey: orderkeys.Zipf(), ByKey: byKey})
+		rig.Close()
+		remove()
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		rates = append(rates, float64(b.records)/took.Seconds())
+	}
+	plain, keyed := rates[0], rates[1]
+	_, err := fmt.Fprintf(b.out, "%s: %.0f records/s, %.2f of max_in_flight = 1 without a key\n", name, keyed, keyed/plain)
 	return err
 }

@@ -142,7 +142,7 @@ func (s *Source) keep(peer weida.PeerIdentity, a arrival) (uplink.Refusals, erro
 	if a.header.Inquiry > 0 {
 		return s.answerInquiry(a.header.Inquiry)
 	}
-	refused, err := s.store.append(a.records).wait()
+	refused, err := s.store.appendBatch(a.records, a.header.Ordered).wait()
 	if err != nil {
 		s.hub.Trouble(err.Error())
 		return nil, forPeer(err)

@@ -156,7 +156,7 @@ func (o *Options) runtime() weida.Options {
 		return weida.Options{Capabilities: []uint64{uplink.TakesDeliveries}, DialWeb: web.Dial}
 	}
 	return weida.Options{
-		Capabilities:   []uint64{uplink.TakesRequests},
+		Capabilities:   []uint64{uplink.TakesRequests, uplink.TakesOrdered},
 		Offered:        weida.Guarantees{Acknowledgement: weida.AckStored, Durability: weida.Flushed},
 		Limits:         weida.Limits{ConnectionReceiveWindow: receiveWindow, HandshakeTimeout: 20 * time.Second},
 		MaxConnections: o.MaxConnections,

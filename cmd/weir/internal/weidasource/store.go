@@ -146,10 +146,18 @@ func doesNotFit(payloadBytes int) string {
 }
 
 // append appends records in their order.
-func (s *store) append(records []uplink.Record) *appending {
+func (s *store) append(records []uplink.Record) *appending { return s.appendBatch(records, false) }
+
+// appendBatch is like append. If the batch is ordered, it refuses all records after one that it refuses.
+func (s *store) appendBatch(records []uplink.Record, ordered bool) *appending {
 	a := new(appending)
 	hops := s.downstream.Hops()
 	for at := 0; at < len(records); {
+		if ordered && len(a.refused) > 0 {
+			a.refused.Add(at, false, uplink.ErrAfterRefused.Error())
+			at++
+			continue
+		}
 		to := s.placeOf(&records[at], hops)
 		if to.log == nil {
 			a.refused.Add(at, to.final, to.refusal)

@@ -1,0 +1,32 @@
+package weidasink
+
+import (
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-agent/weir/sinks"
+)
+
+// recheckOrderAfter is how soon the sink notices that a receiver has been upgraded. Each check costs a round trip.
+const recheckOrderAfter = time.Minute
+
+// orderSupport remembers that a receiver takes no ordered batches. It affects only the throughput, because each ordered
+// batch is checked against its connection. It is safe for concurrent use.
+type orderSupport struct{ missedAt atomic.Pointer[time.Time] }
+
+func (o *orderSupport) noteMissing() { o.missedAt.Store(new(time.Now())) }
+
+func (o *orderSupport) isAssumed() bool {
+	at := o.missedAt.Load()
+	return at == nil || time.Since(*at) >= recheckOrderAfter
+}
+
+// keepOnlyFirst leaves one record to send, which keeps the order with any receiver.
+func (a *attempt) keepOnlyFirst() {
+	const reason = "not sent: the receiver does not keep the order within a batch"
+	first := slices.IndexFunc(a.out, func(o sinks.Outcome) bool { return o.Verdict == sinks.Invalid })
+	for i := first + 1; i < len(a.out); i++ {
+		a.out[i] = sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: reason}
+	}
+}
