@@ -37,8 +37,6 @@ const (
 	// sureAfter is how many records are parked for an answer that is often random, before others lose their second
 	// try. Only a second try that succeeds shows noise, so without any, a wrong guess would confirm itself.
 	sureAfter = 16
-	// quotaStrikes is how often records may lose their turn in a quota to others before they are suspect.
-	quotaStrikes = 16
 	// quotaProof is how many streaks of refusals must end with a refused request being accepted; see Reopens.
 	quotaProof = 4
 	// The noise of a class is about the number of its failures among the last noiseSpan accepted requests.
@@ -352,8 +350,6 @@ func (c *Classifier) pointsAtRecords(f Failure, h History) bool {
 	}
 	switch {
 	case patience == order.Forever:
-		return false
-	case f.Quota && h.strikes <= quotaStrikes:
 		return false
 	case f.Class.Objects() || c.known(f):
 		return true

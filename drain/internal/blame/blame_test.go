@@ -45,8 +45,6 @@ func (r *request) acceptAnother() {
 
 func TestWhenRecordsAreHalvedOrParked(t *testing.T) {
 	const never = 100
-	underQuota := newRequest(unordered, Throttled, 8)
-	underQuota.Quota = true
 	unsent := newRequest(unordered, Failed, 1)
 	unsent.Unsent = true
 	for name, tc := range map[string]struct {
@@ -62,7 +60,6 @@ func TestWhenRecordsAreHalvedOrParked(t *testing.T) {
 		"fails while others pass": {newRequest(unordered, Failed, 1), true, Park, 3},
 		"the same in order":       {newRequest(inOrder, Failed, 1), true, Park, 11},
 		"throttled":               {newRequest(unordered, Throttled, 8), true, Bisect, 11},
-		"throttled by a quota":    {underQuota, true, Bisect, 19},
 		"a throttled metric":      {newRequest(series, Throttled, 1), true, Retry, never},
 		"never overtaken":         {newRequest(strict, Rejected, 1), true, Retry, never},
 		"not sent":                {unsent, true, Retry, never},

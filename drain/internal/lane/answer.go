@@ -52,12 +52,7 @@ func (l *Lane) Failed(r Request, f send.Failure, v send.Result) (blame.Verdict, 
 	facts := l.factsOf(r, f, v)
 	verdict := l.classifier.Failed(facts)
 	paid := l.sender.Pacer.AllowRetry(l.id.Stream, f.ForBudget(verdict.Cause == blame.Records))
-	forProbe := verdict
-	// The lane backs off, so later records need probes as in an outage. Under a quota, those would only be refused.
-	if !paid && verdict.Fate == blame.Retry && f.Class != blame.Throttled {
-		forProbe.Cause = blame.Endpoint
-	}
-	l.probe.Consider(&l.classifier, facts, forProbe)
+	l.probe.Consider(&l.classifier, facts, verdict)
 	l.lastFailure = v.Outcomes[f.Records[0]]
 	l.trouble = send.TroubleOf(f, verdict.Cause)
 	forPace := l.backOff(f, v, verdict, paid)
