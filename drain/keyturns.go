@@ -97,7 +97,7 @@ const quietShare = 8
 func (t *keyTurns) fill(p *subBatch, limit pace.Size, now time.Time) *subBatch {
 	w, l := t.pending, p.lane
 	limit = pace.Size{Records: min(limit.Records, w.router.Batch.Records), Bytes: min(limit.Bytes, w.router.Batch.Bytes)}
-	if !w.router.Plan.KeepsOrderNow() || !t.isPartial(p, limit) || !t.pacer.HasRoom(l.ID(), now) {
+	if l.Rule().Call != order.Prefix || !t.isPartial(p, limit) || !t.pacer.HasRoom(l.ID(), now) {
 		return p
 	}
 	parts := t.partsOfCall(p, limit)
@@ -111,6 +111,9 @@ func (t *keyTurns) fill(p *subBatch, limit pace.Size, now time.Time) *subBatch {
 	keys = slices.Compact(keys)
 
 	selection := w.keys.Select(keys, w.tracker)
+	if !w.router.Plan.KeepsOrderNow() {
+		selection.OnlyFirst()
+	}
 	selection.Shortest(pace.Size{Records: max(limit.Records/quietShare, 1), Bytes: limit.Bytes / quietShare})
 	selection.Oldest(limit, func(*record.Record) bool { return true })
 	call := &subBatch{List: selection.List(), batch: w.keys.Batch(), lane: l, turn: p.turn}

@@ -37,6 +37,13 @@ func (k *Keys) Select(keys []order.ID, t *Tracker) *Selection {
 	return s
 }
 
+// OnlyFirst limits the selection to one record of each key. Call it before any record is added.
+func (s *Selection) OnlyFirst() {
+	for i := range s.rests {
+		s.rests[i] = s.rests[i][:1]
+	}
+}
+
 // Shortest adds the records of the keys with the shortest queues, until the selection has that size. It leaves half
 // of the new ranges to Oldest.
 func (s *Selection) Shortest(limit pace.Size) {
