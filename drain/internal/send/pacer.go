@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/order"
 )
 
 // Pacer shares the sink's one pace among the workers, whose lanes take turns.
@@ -21,6 +22,7 @@ type Pacer struct {
 type waiter struct {
 	worker wait.Waker
 	lane   pace.Lane
+	key    order.ID // of the call that it has asked for last
 	kind   pace.Kind
 	asked  bool // again, since the worker's last call of sleep
 }
@@ -39,8 +41,9 @@ func (p *Pacer) start(w wait.Waker, call pace.Lane, kind pace.Kind, size pace.Si
 	}
 	i := slices.IndexFunc(p.waiting, func(v waiter) bool { return v.worker == w && v.lane == lane })
 	if i < 0 {
-		p.waiting = append(p.waiting, waiter{worker: w, lane: lane, kind: kind, asked: true})
+		p.waiting = append(p.waiting, waiter{worker: w, lane: lane, key: call.Key, kind: kind, asked: true})
 	} else {
+		p.waiting[i].key = call.Key
 		p.waiting[i].kind = kind
 		p.waiting[i].asked = true
 	}
@@ -53,7 +56,7 @@ func (p *Pacer) yieldLocked(w wait.Waker, lane pace.Lane, now time.Time) bool {
 		if v.worker == w && v.lane == lane {
 			return false
 		}
-		if _, ok := p.pace.Ask(v.lane, v.kind, now); ok {
+		if _, ok := p.pace.Ask(v.lane.ForKey(v.key), v.kind, now); ok {
 			v.worker.Wake()
 			return true
 		}
