@@ -181,8 +181,14 @@ func (s *store) appendBatch(records []uplink.Record, ordered bool) *appending {
 			a.rest = records[at:]
 			break
 		}
+		wait = sync.OnceValue(wait)
 		a.runs = append(a.runs, appendedRun{run, wait})
 		at += len(run)
+		// After a failed write, the log continues in another file, where the next run would overtake this one.
+		if ordered && at < len(records) && wait() != nil {
+			a.rest = records[at:]
+			break
+		}
 	}
 	return a
 }
