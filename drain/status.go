@@ -2,6 +2,7 @@ package drain
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/lane"
@@ -112,20 +113,20 @@ func (r *statusReporter) healthOf(l *lane.Lane, now time.Time) send.Health {
 	return l.Health()
 }
 
-// blocking returns the oldest record if it fails while others may not overtake it.
+// blocking returns the oldest record of a lane, if it fails while others may not overtake it.
 func (r *statusReporter) blocking() record.Coordinate {
-	if r.pending.outbox.empty() {
-		return record.Coordinate{}
-	}
-	p := r.pending.outbox.all[0]
-	// If no other key can be delivered, nothing tells a bad record from an outage. Only an operator can then move it.
-	blocksKey := p.lane.Rule().Keyed() && p.lane.KeepsFailing()
-	if !p.lane.Rule().Strict() && !blocksKey {
-		return record.Coordinate{}
-	}
-	failedAlone := p.Len() == 1 && !p.history.Since.IsZero()
-	if p.unanswered() && (failedAlone || p.lane.FailedAsProbe(p.Start())) {
-		return p.Records[0].Coordinate
+	outbox := r.pending.outbox
+	for _, l := range r.pending.lanes.All() {
+		// If no other key can be delivered, nothing tells a bad record from an outage. Only an operator can then move it.
+		blocksKey := l.Rule().Keyed() && l.KeepsFailing()
+		if !l.Rule().Strict() && !blocksKey || !outbox.hasLane(l) {
+			continue
+		}
+		p := outbox.all[slices.IndexFunc(outbox.all, func(p *subBatch) bool { return p.lane == l })]
+		failedAlone := p.Len() == 1 && !p.history.Since.IsZero()
+		if p.unanswered() && (failedAlone || l.FailedAsProbe(p.Start())) {
+			return p.Records[0].Coordinate
+		}
 	}
 	return record.Coordinate{}
 }

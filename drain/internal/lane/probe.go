@@ -65,6 +65,9 @@ func (l *Lane) ProbeEnded(v send.Result, at wab.Position, isOldest bool) (forPac
 	if v.Delivered > 0 {
 		return pace.None, false
 	}
+	if isOldest && l.Rule().Keyed() { // even if a quota may be the cause, or no record might ever be named
+		l.probe.failedHead = at
+	}
 	if v.Refusal() != pace.None && l.probe.Throttled() {
 		l.backoff.Fail(v.Permit, l.sender.Pacer.Started(), l.sender.Waits, v.Ended)
 		return v.Failures[0].OfEndpoint(&l.backoff), false
