@@ -316,9 +316,12 @@ func TestRunbookProcedures(t *testing.T) {
 		"A hub does not take records", "A hub refuses an edge", // in ../fleet
 		"An order key is stuck", // in ../commands
 	}
+	withoutProcedure := []string{ // they diagnose, and link to other pages
+		"weir is down", "A source refuses senders", "The disk fails or is slow", "Tailed files", "Other warnings",
+	}
 	var headings []string
 	for _, m := range regexp.MustCompile(`(?m)^## (.*)`).FindAllStringSubmatch(string(text), -1) {
-		if !slices.Contains(testedElsewhere, m[1]) {
+		if !slices.Contains(testedElsewhere, m[1]) && !slices.Contains(withoutProcedure, m[1]) {
 			headings = append(headings, m[1])
 		}
 	}
