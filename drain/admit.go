@@ -1,8 +1,10 @@
 package drain
 
 import (
+	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/window"
@@ -97,7 +99,9 @@ func (w *pending) keysAreInTheWay() bool {
 // a batch lets the usual number exceed it.
 func (w *pending) memoryLimit(u usage) int {
 	ofBatch := window.MemoryOfSize(w.router.Batch)
-	if u.spare {
+	hasAccepted := func(l *lane.Lane) bool { return time.Since(l.LastAccepted()) < time.Minute }
+	mayBeDown := u.active > 0 && !slices.ContainsFunc(w.lanes.All(), hasAccepted)
+	if u.spare || mayBeDown {
 		return max(window.MaxBytes/4, (w.router.UsualBatches-1)*ofBatch)
 	}
 	return max(window.MaxBytes, w.router.UsualBatches*ofBatch)

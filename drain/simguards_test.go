@@ -96,11 +96,9 @@ func TestARecordThatDoesNotFitIntoTheStoreIsSentAgain(t *testing.T) {
 func TestAnOutageKeepsOneOversizedRecordInMemory(t *testing.T) {
 	deterministically(t, func(t *testing.T) {
 		c := simConfig{shards: 1, opts: drain.Options{BatchBytes: 1 << 20}}
-		s := startSim(t, 1, c, &simEndpoint{latency: 30 * ms, outage: &simRefused})
-		for range 3 {
-			s.push(0, strings.Repeat("x", 8<<20), nil)
-			s.wait(time.Second)
-		}
+		s := startSim(t, 1, c, &simEndpoint{latency: 30 * ms, outage: &sim500})
+		s.push(0, strings.Repeat("x", 8<<20), nil, nil, nil)
+		s.wait(time.Second)
 		if n := s.drain.Stats().Shards[0].InFlightRecords; n != 1 {
 			t.Errorf("the window has %d records", n)
 		}

@@ -135,6 +135,7 @@ func (r *Reader) Next(dst []record.Record, maxRecords, maxBytes int, end Positio
 		r.ids.AddID(&added.ID, added.Segment, added.Index, added.Payload)
 	}
 	r.ids.Flush()
+	r.w.dropLargeBuffer()
 	return dst, err
 }
 

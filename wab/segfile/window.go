@@ -69,6 +69,14 @@ func (w *Window) Run(maxRecords, maxBytes int) (n int, run []byte) {
 	return w.Scanner.Run(w.buf[at:], maxRecords, maxBytes)
 }
 
+// dropLargeBuffer lets go of a buffer that has grown for a very large record. A reader can wait for as long as an
+// outage lasts, and each sink has its own.
+func (w *Window) dropLargeBuffer() {
+	if cap(w.buf) > 32*WindowBytes {
+		w.buf = nil
+	}
+}
+
 // fill makes at least need bytes at the scanner's offset available.
 func (w *Window) fill(need int64) error {
 	off := w.Scanner.Offset()

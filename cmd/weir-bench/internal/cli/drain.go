@@ -208,7 +208,7 @@ func until(ctx context.Context, done func() (bool, error)) error {
 // backlog pushes the given number of records in batches. The payloads contain no newlines.
 func (c *common) backlog(ctx context.Context, d *proc.Daemon, records int64) error {
 	for left := records; left > 0; {
-		batch := min(left, 1000)
+		batch := min(left, 1000, int64(max(8<<20/max(c.bytes, 1), 1))) // it must fit into a frame
 		r, err := load.Run(ctx, load.Options{
 			Socket: d.Socket, Connections: 1, InFlight: 4, Batch: int(batch), Tier: record.Durable, Bytes: c.bytes,
 			Duration: time.Minute, Frames: left / batch,
