@@ -5,11 +5,22 @@ its address.
 """
 
 import hashlib
+import pathlib
 import random
+import re
 import resource
 import sys
 
 import weida
+
+
+def peak_mib():
+    if sys.platform == "darwin":
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss >> 20
+    # On Linux, ru_maxrss survives exec, and so includes the memory of the parent.
+    status = pathlib.Path("/proc/self/status").read_text()
+    return int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) >> 10
+
 
 checksum = hashlib.sha256()
 if sys.argv[1] == "send":
@@ -26,5 +37,4 @@ else:
         print(listener.url("/p"), flush=True)
         for part in puller.recv_stream():
             checksum.update(part)
-peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-print(checksum.hexdigest(), peak >> (20 if sys.platform == "darwin" else 10))
+print(checksum.hexdigest(), peak_mib())

@@ -184,6 +184,23 @@ def test_a_whole_message_is_delivered_if_an_earlier_one_never_begins(server):
     assert puller.recv(PATIENCE).body == b"has a receipt"
 
 
+def test_a_listener_that_closes_takes_what_waits_in_the_kernel(processes):
+    bodies = [random.Random(n).randbytes(unread_size("unix")) for n in range(5)]
+    with listen("unix", processes.directory) as listener:
+        puller = listener.puller("/p")
+        with weida.Pusher(listener.url("/p")) as pusher:
+            pusher.send(b"connected")
+            puller.recv(PATIENCE)
+
+            async def send_and_close():  # on the listener's loop, which cannot accept a socket in between
+                for body in bodies:
+                    await pusher._inner.send(body)
+                await listener._inner.close()
+
+            pusher._thread.run(send_and_close())
+    assert [puller.recv(PATIENCE).body for _ in bodies] == bodies
+
+
 def test_closing_with_unread_messages_is_logged(listener, caplog):
     puller = listener.puller("/p")
     for is_read in (True, False):

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
 from typing import Self
 
-from . import _address, _udp, _unix_server
+from . import _address, _udp, _unix, _unix_server
 from ._backlog import Backlog
 from ._bus import AsyncBus
 from ._errors import ClosedError
@@ -181,7 +181,10 @@ class AsyncListener:
             return shorten(timeout) if timeout is DEFAULT_CLOSE_TIMEOUT else timeout
 
         try:
-            for session in self._sessions:
+            for session in list(self._sessions):
+                # A session that is leaving refuses new messages, but those in the kernel already have receipts.
+                if isinstance(session.link, _unix.Link):
+                    session.link.catch_up()
                 session.leave()
             with passing_deadline():
                 await asyncio.gather(*(bus._close(patience()) for bus in self._buses))

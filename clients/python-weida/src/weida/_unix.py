@@ -201,6 +201,14 @@ class Link:
     def ping(self) -> None:
         """A local peer is never silent."""
 
+    def catch_up(self) -> None:
+        """Passes on the start of each stream that waits in the kernel."""
+        self._control.socket.read()  # no stream begins before the HELLO
+        self.accept_waiting()
+        for stream in list(self._incoming):
+            stream.socket.read()
+        self._dispatch()
+
     def drain(self) -> None:
         """Passes on all that the peer has written. The connection must be closed next."""
         if self.closure:
