@@ -15,6 +15,12 @@ RACY := ./wab ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsi
 # CI takes the path of a record, without the optional sinks: compiling their libraries again would take minutes.
 RACY_CORE := -tags $(NO_SINKS) ./drain/... ./wab ./ingest ./clients/go ./sinks/filesink ./sinks/internal/flow \
 	./weida/broker ./cmd/weir/internal/daemon
+# These measure rates, delays and memory over many records, which takes minutes under the race detector.
+# CI runs them in test-drain, and test-race has them too.
+DRAIN_MEASUREMENTS := ABacklogUsesTheCapacity|DeliveryKeepsUp|Quotas|DeliveryResumesAfterALongOutage
+DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|AnImportDelaysNoOtherKey|SimulationOfNoisyKeys
+DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|TheBacklogAdvancesBesideTooManyNewRecords
+DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|LargeBatchesInFlightStayWithinTheMemoryBound
 CLUSTER := ./weida/cluster/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.
@@ -88,7 +94,7 @@ test-race: ## run the quick tests of the concurrent packages under the race dete
 
 test-race-core: export CGO_ENABLED = 1
 test-race-core: ## run the part of test-race that CI runs
-	@$(call report,race) $(TEST) -json -race -short $(RACY_CORE)
+	@$(call report,race) $(TEST) -json -race -short -skip '^Test($(DRAIN_MEASUREMENTS))$$' $(RACY_CORE)
 
 test-cluster: ## test the cluster code under the race detector (SHORT=1: without it)
 	@$(call report,cluster) $(TEST) -json $(if $(SHORT),,-race) -tags cluster $(CLUSTER)
