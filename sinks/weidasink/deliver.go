@@ -56,11 +56,6 @@ func (s *Sink) deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	for i := range b.Records {
 		if s.tooLarge(&b.Records[i]) {
 			a.out[i] = s.tooLargeOutcome(&b.Records[i])
-			if b.KeepOrder {
-				unsent := sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: "not sent: an earlier record is too large"}
-				copy(a.out[i+1:], sinks.Same(len(a.out), unsent))
-				break
-			}
 		}
 	}
 	inorder.SkipAfterRejection(b, a.out)
