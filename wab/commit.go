@@ -43,9 +43,10 @@ type committer struct {
 	lastSync                 time.Duration
 }
 
-// appendLocked adds payloads, whose encoded size is bytes, to one or more groups.
+// appendLocked adds payloads, whose encoded size is bytes, to one or more groups. For inOrder, see
+// Shard.AppendInOrder.
 func (c *committer) appendLocked(
-	from record.Source, d record.Durability, payloads [][]byte, bytes int64,
+	from record.Source, d record.Durability, payloads [][]byte, bytes int64, inOrder bool,
 ) (Ticket, error) {
 	if err := c.admitLocked(bytes); err != nil {
 		c.stats.refused += uint64(len(payloads))
@@ -65,6 +66,15 @@ func (c *committer) appendLocked(
 		n := c.fillGroupLocked(g, from, d, payloads)
 		t.add(span{g: g, at: g.count - n, n: n})
 		payloads = payloads[n:]
+		if !inOrder || len(payloads) == 0 {
+			continue
+		}
+		g.full = true
+		if err := c.waitLocked(g, d); err != nil {
+			c.stats.refused += uint64(len(payloads))
+			t.add(span{n: len(payloads), err: err})
+			break
+		}
 	}
 	return t, nil
 }

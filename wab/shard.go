@@ -57,7 +57,19 @@ func (s *Shard) AppendFrom(from record.Source, d record.Durability, payloads ...
 	}
 	s.lockToAppend(bytes)
 	defer s.mu.Unlock()
-	return s.commit.appendLocked(from, d, payloads, bytes)
+	return s.commit.appendLocked(from, d, payloads, bytes, false)
+}
+
+// AppendInOrder is like Append, but writes no record after one that has failed. If the records need several groups,
+// it therefore waits for the outcome of each before it begins the next.
+func (s *Shard) AppendInOrder(d record.Durability, payloads ...[]byte) (Ticket, error) {
+	from, bytes, err := s.checkAppend(0, payloads)
+	if err != nil {
+		return Ticket{}, err
+	}
+	s.lockToAppend(bytes)
+	defer s.mu.Unlock()
+	return s.commit.appendLocked(from, d, payloads, bytes, true)
 }
 
 // checkAppend returns the source to store, and the encoded size of the records.

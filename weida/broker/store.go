@@ -83,7 +83,7 @@ type Op struct {
 	Arrived int64    // for OpAdmit: the Unix time in seconds, or 0
 	// Confirmed marks an OpSettle whose outcome somebody is told, so that it must be as safe as an OpAdmit.
 	Confirmed bool
-	// Chained marks an OpAdmit that must be refused if the store has no room for the OpAdmit before it.
+	// Chained marks an OpAdmit that must fail if the OpAdmit before it does.
 	Chained bool
 }
 

@@ -46,6 +46,9 @@ type chunk struct {
 
 // Append appends all chunks before it waits for the first, so that they share their syncs.
 func (l *shardLog) Append(records [][]byte, need backlog.Need) []backlog.Result {
+	if need == backlog.InOrder {
+		return l.appendInOrder(records)
+	}
 	tier := [...]record.Durability{record.Buffered, l.confirm, record.Durable}[need]
 	var chunks []chunk
 	for rest := records; len(rest) > 0; {
@@ -57,6 +60,21 @@ func (l *shardLog) Append(records [][]byte, need backlog.Need) []backlog.Result 
 	results := make([]backlog.Result, 0, len(records))
 	for i := range chunks {
 		results = l.await(results, &chunks[i], tier)
+	}
+	return results
+}
+
+// appendInOrder waits for each chunk, because after a failure the shard would store the next one in another file.
+func (l *shardLog) appendInOrder(records [][]byte) []backlog.Result {
+	results := make([]backlog.Result, 0, len(records))
+	var failure error
+	for len(results) < len(records) {
+		c := chunk{records: firstChunk(records[len(results):]), err: failure}
+		if failure == nil {
+			c.ticket, c.err = l.shard.AppendInOrder(l.confirm, c.records...)
+		}
+		results = l.await(results, &c, l.confirm)
+		failure = results[len(results)-1].Err
 	}
 	return results
 }

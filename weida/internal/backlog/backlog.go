@@ -33,6 +33,7 @@ const (
 	Lazy    Need = iota // losing them only causes redeliveries
 	Confirm             // as safe as the store's level promises
 	Sync                // on stable storage
+	InOrder             // like Confirm, and none is written after one that has failed
 )
 
 // Result says where a record is, and how many bytes it adds to the log, or why it is not stored.
@@ -108,6 +109,9 @@ func (b *Backlog) Append(ops []broker.Op, refuse func(broker.Op) error) []error 
 			}
 		}
 		ends[i] = len(step.records)
+	}
+	if slices.ContainsFunc(ops, func(op broker.Op) bool { return op.Chained }) {
+		need = InOrder
 	}
 	results := b.log.Append(step.records, need)
 	step.reset()
