@@ -36,7 +36,7 @@ func (l *losses) explain(isFinished bool, linger time.Duration) error {
 //
 // It returns an error if it had to discard messages, if a peer was still reading them, or if a connection failed
 // with messages in transit. A PUSH, DEALER or PAIR socket also reports what it has lost since its last Send. Earlier
-// losses are logged.
+// losses are logged, and so are the messages that a publisher has queued for a subscriber that is away.
 func (s *socket) Close() error {
 	if wasOpen := s.shut(); !wasOpen {
 		s.tasks.Wait()
@@ -75,6 +75,9 @@ func (s *socket) shut() (wasOpen bool) {
 
 // linger waits until the selected peers have read what the socket has sent, and reports whether they have.
 func (s *socket) linger(isSelectedLocked func(*pipe) bool) bool {
+	if dropped := s.dropForAbsentSubscribers(isSelectedLocked); dropped > 0 {
+		s.options.Logger.Warn("zmq: discarded the messages for a peer that has gone", "socket", s.kind, "messages", dropped)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), s.options.Linger)
@@ -84,6 +87,22 @@ func (s *socket) linger(isSelectedLocked func(*pipe) bool) bool {
 		s.waitLocked(ctx, &s.writable)
 	}
 	return !slices.ContainsFunc(s.pipes, isAwaited)
+}
+
+// dropForAbsentSubscribers keeps a subscriber that has left from delaying or failing a publisher's Close. Programs
+// rely on that, and the pattern allows the drop.
+func (s *socket) dropForAbsentSubscribers(isSelectedLocked func(*pipe) bool) (messages int) {
+	if !s.kind.publishes() {
+		return 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.pipes {
+		if isSelectedLocked(p) && !p.isConnected {
+			messages += p.out.discard()
+		}
+	}
+	return messages
 }
 
 // needsLinger reports whether closing the connection now could lose messages. Any input, such as a PING, resets a

@@ -29,7 +29,7 @@ func NewPull(o Options) (*Pull, error) {
 
 // Receive waits for a message, from each peer in turn.
 func (s *Pull) Receive(ctx context.Context) ([][]byte, error) {
-	return s.receive(ctx)
+	return s.receive(ctx, block)
 }
 
 // Pair exchanges messages with one other Pair (RFC 31). A second peer is turned away until the first has left.
@@ -48,5 +48,5 @@ func (s *Pair) Send(ctx context.Context, frames ...[]byte) error {
 
 // Receive waits for a message.
 func (s *Pair) Receive(ctx context.Context) ([][]byte, error) {
-	return s.receive(ctx)
+	return s.receive(ctx, block)
 }

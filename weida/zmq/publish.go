@@ -184,5 +184,5 @@ func NewXPub(o Options) (*XPub, error) {
 // the prefix. When it loses its last, the byte is 0. Any other message was sent by an [XSub].
 // Options.Verbose and Options.VerboseUnsubscribe add the other subscriptions and cancellations.
 func (s *XPub) Receive(ctx context.Context) ([][]byte, error) {
-	return s.receive(ctx)
+	return s.receive(ctx, block)
 }

@@ -84,3 +84,19 @@ func TestOneCancellationEndsAPeersRepeatedSubscription(t *testing.T) {
 		xpub.expect("\x00a")
 	})
 }
+
+func TestAPublisherClosesAtOnceWhileItsSubscriberIsAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sub, pub := inproc(t, "SUB", Options{}, "PUB", Options{})
+		sub.subscribe("a")
+		synctest.Wait()
+		sub.close()
+		synctest.Wait()
+		pub.say("a, while away")
+		began := time.Now()
+		if err := pub.Close(); err != nil || time.Since(began) > 0 {
+			t.Errorf("Close returned %v after %v", err, time.Since(began))
+		}
+		pub.awaitWarning("messages=1")
+	})
+}

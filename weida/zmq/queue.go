@@ -136,6 +136,14 @@ func (o *outbox) addShared(frames []byte) {
 	o.filled.fire()
 }
 
+// discard empties the outbox, and returns the number of messages that it had.
+func (o *outbox) discard() int {
+	messages := o.messages
+	o.batches = fifo[*batch]{}
+	o.messages = 0
+	return messages
+}
+
 // takeOver moves the messages of another outbox to this one.
 func (o *outbox) takeOver(other *outbox) {
 	for other.batches.length > 0 {

@@ -55,12 +55,16 @@ func (s *Req) Send(ctx context.Context, frames ...[]byte) error {
 // After [ErrNoReply], the socket can send again. A socket with an identity never returns that error, because a
 // ROUTER can still answer it on its next connection.
 func (s *Req) Receive(ctx context.Context) ([][]byte, error) {
+	return s.receive(ctx, block)
+}
+
+func (s *Req) receive(ctx context.Context, empty whenEmpty) ([][]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.isPending && !s.isClosed {
 		return nil, ErrState
 	}
-	d, err := s.receiveLocked(ctx)
+	d, err := s.receiveLocked(ctx, empty)
 	if err != nil {
 		return nil, err
 	}
@@ -108,13 +112,17 @@ func NewRep(o Options) (*Rep, error) {
 
 // Receive waits for a request, from each peer in turn.
 func (s *Rep) Receive(ctx context.Context) ([][]byte, error) {
+	return s.receive(ctx, block)
+}
+
+func (s *Rep) receive(ctx context.Context, empty whenEmpty) ([][]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isBusy && !s.isClosed {
 		return nil, ErrState
 	}
 	s.isBusy = true
-	d, err := s.receiveLocked(ctx)
+	d, err := s.receiveLocked(ctx, empty)
 	if err != nil {
 		s.isBusy = false
 		return nil, err

@@ -23,7 +23,7 @@ func (s *Dealer) Send(ctx context.Context, frames ...[]byte) error {
 
 // Receive waits for a message, from each peer in turn.
 func (s *Dealer) Receive(ctx context.Context) ([][]byte, error) {
-	return s.receive(ctx)
+	return s.receive(ctx, block)
 }
 
 // Router addresses each peer by its identity, which is the first frame of each message in either direction (RFC 28).
@@ -65,7 +65,7 @@ func (s *Router) Send(ctx context.Context, frames ...[]byte) error {
 
 // Receive waits for a message, from each peer in turn. It adds the peer's identity as the first frame.
 func (s *Router) Receive(ctx context.Context) ([][]byte, error) {
-	return s.receive(ctx)
+	return s.receive(ctx, block)
 }
 
 func (s *Router) connectedLocked(p *pipe, identity string) error {

@@ -84,6 +84,7 @@ func (s *session) attach(identity string) error {
 		}
 	}
 	s.isAttached = true
+	s.pipe.isConnected = true
 	s.pipe.hasCommands = s.link.hasCommands
 	return s.socket.pattern.connectedLocked(s.pipe, identity)
 }
@@ -127,7 +128,8 @@ func (s *session) detach(failure error) {
 	}
 	p.connection = connection{}
 	unsent := 0
-	if !s.keepsPipe {
+	leavesClosingPublisher := s.socket.kind.publishes() && s.socket.isClosingLocked(p)
+	if !s.keepsPipe || leavesClosingPublisher {
 		unsent = s.socket.removePipeLocked(p)
 	}
 	s.socket.pattern.disconnectedLocked(p)

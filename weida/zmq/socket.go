@@ -30,6 +30,7 @@ type pipe struct {
 
 // connection is the part of a pipe that ends with the connection.
 type connection struct {
+	isConnected bool
 	hasCommands bool // the peer speaks ZMTP 3.1
 	hasSent     bool // a message has been given to the operating system
 	isBroken    bool // a write has failed, and the reader has yet to finish
@@ -138,10 +139,8 @@ func (s *socket) addPipeLocked(p *pipe) error {
 // removePipeLocked returns the number of messages that it has discarded.
 func (s *socket) removePipeLocked(p *pipe) int {
 	s.pipes = slices.DeleteFunc(s.pipes, func(other *pipe) bool { return other == p })
-	unsent := p.out.messages
+	unsent := p.out.discard()
 	s.lossesLocked(p).unsent += unsent
-	p.out.batches = fifo[*batch]{}
-	p.out.messages = 0
 	p.isBroken = true // a REP socket may still have a request from it
 	s.writable.fire()
 	return unsent
@@ -192,8 +191,8 @@ func (s *socket) deliverLocked(in *inbox, d delivery) {
 	s.readable.fire()
 }
 
-// receiveLocked takes a message from the inbox whose turn it is, and waits until there is one.
-func (s *socket) receiveLocked(ctx context.Context) (delivery, error) {
+// receiveLocked takes a message from the inbox whose turn it is.
+func (s *socket) receiveLocked(ctx context.Context, empty whenEmpty) (delivery, error) {
 	for {
 		if err := s.usableLocked(ctx); err != nil {
 			return delivery{}, err
@@ -201,7 +200,7 @@ func (s *socket) receiveLocked(ctx context.Context) (delivery, error) {
 		if s.waiting.length > 0 {
 			break
 		}
-		if _, isTry := ctx.(noWait); isTry {
+		if empty == giveUp {
 			return delivery{}, ErrNoMessage
 		}
 		s.waitLocked(ctx, &s.readable)
@@ -218,9 +217,9 @@ func (s *socket) receiveLocked(ctx context.Context) (delivery, error) {
 	return d, nil
 }
 
-func (s *socket) receive(ctx context.Context) ([][]byte, error) {
+func (s *socket) receive(ctx context.Context, empty whenEmpty) ([][]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d, err := s.receiveLocked(ctx)
+	d, err := s.receiveLocked(ctx, empty)
 	return d.frames, err
 }

@@ -15,8 +15,12 @@ func (s *subscriber) open(k kind, o Options) error {
 
 // Receive waits for a message that matches a subscription, from each peer in turn.
 func (s *subscriber) Receive(ctx context.Context) ([][]byte, error) {
+	return s.receive(ctx, block)
+}
+
+func (s *subscriber) receive(ctx context.Context, empty whenEmpty) ([][]byte, error) {
 	for {
-		frames, isWanted, err := s.next(ctx)
+		frames, isWanted, err := s.next(ctx, empty)
 		if isWanted || err != nil {
 			return frames, err
 		}
@@ -24,10 +28,10 @@ func (s *subscriber) Receive(ctx context.Context) ([][]byte, error) {
 }
 
 // next checks a message against the filter, since it may have been sent before a subscription was canceled.
-func (s *subscriber) next(ctx context.Context) (frames [][]byte, isWanted bool, err error) {
+func (s *subscriber) next(ctx context.Context, empty whenEmpty) (frames [][]byte, isWanted bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	d, err := s.receiveLocked(ctx)
+	d, err := s.receiveLocked(ctx, empty)
 	if err != nil {
 		return nil, false, err
 	}
