@@ -63,7 +63,8 @@ func (w *pending) usage() (u usage) {
 		sendable := p.unsuspected() && !waitsForOwn
 		allWait := p.lane.BackingOff() && !p.lane.SparesOtherKeys()
 		// Later batches may have keys whose turn should come before that of a key with a queue.
-		if sendable && !wasBlocked || allWait {
+		awaitsFirstTurn := sendable && !wasBlocked
+		if awaitsFirstTurn || allWait {
 			u.spare = true
 		}
 	}

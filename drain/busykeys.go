@@ -38,7 +38,11 @@ const (
 
 func (b *busyKeys) step(now time.Time) time.Time {
 	w := b.pending
-	if !b.enabled || !w.keysAreInTheWay() && w.canAdmit() || !w.retries.Loaded() {
+	if !b.enabled {
+		return time.Time{}
+	}
+	windowHasRoom := !w.keysAreInTheWay() && w.canAdmit()
+	if windowHasRoom || !w.retries.Loaded() {
 		return time.Time{}
 	}
 	if !b.reviewAt.After(now) {
@@ -70,7 +74,11 @@ func (b *busyKeys) review(now time.Time) {
 	}
 	for _, p := range w.outbox.inStage(sending) {
 		isSlow := p.move == nil && now.Sub(p.permit.Started) >= slowAfter
-		if isSlow && (b.hasLongKey(p) || b.pacer.IsStraggler(p.permit, now)) && b.mayMove(p, now) {
+		if !isSlow {
+			continue
+		}
+		isInTheWay := b.hasLongKey(p) || b.pacer.IsStraggler(p.permit, now)
+		if isInTheWay && b.mayMove(p, now) {
 			b.mover.move(p, now)
 		}
 	}
@@ -78,7 +86,10 @@ func (b *busyKeys) review(now time.Time) {
 
 func (b *busyKeys) moveReady(p *subBatch, now time.Time) {
 	w := b.pending
-	if !b.hasLongKey(p) || !b.mayMove(p, now) || w.block(p, p.Len()) || w.expire(p, now) {
+	if !b.hasLongKey(p) || !b.mayMove(p, now) {
+		return
+	}
+	if isReplaced := w.block(p, p.Len()) || w.expire(p, now); isReplaced {
 		return
 	}
 	p.lane.CancelProbe()

@@ -49,8 +49,10 @@ func (t *freshTurns) choose(outbox []*subBatch, now time.Time) *subBatch {
 	}
 	var backlog, fresh *subBatch
 	for _, p := range outbox {
+		isSendable := p.lane == l && p.stage == ready && !p.batch.Unsaved()
+		yields := p.history.Suspect && l.SuspectsYield()
 		switch {
-		case p.lane != l || p.stage != ready || p.batch.Unsaved(), p.history.Suspect && l.SuspectsYield():
+		case !isSendable, yields:
 		case p.hasFailed():
 			return p
 		case t.reader.isNew(p):

@@ -38,8 +38,11 @@ func (t *keyTurns) next(outbox []*subBatch, now time.Time) (next *subBatch, agai
 	}
 	retryIsDue := !t.retriedLast[l]
 	for _, p := range outbox {
-		isCandidate := p.stage == ready && p.lane == l && (mayRetry || !p.hasFailed())
-		if !isCandidate || next != nil && !goesBefore(p, next, retryIsDue) {
+		backsOff := !mayRetry && p.hasFailed()
+		if p.stage != ready || p.lane != l || backsOff {
+			continue
+		}
+		if next != nil && !goesBefore(p, next, retryIsDue) {
 			continue
 		}
 		if !p.Start().Before(horizon) {

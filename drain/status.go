@@ -119,7 +119,8 @@ func (r *statusReporter) blocking() record.Coordinate {
 	for _, l := range r.pending.lanes.All() {
 		// If no other key can be delivered, nothing tells a bad record from an outage. Only an operator can then move it.
 		blocksKey := l.Rule().Keyed() && l.KeepsFailing()
-		if !l.Rule().Strict() && !blocksKey || !outbox.hasLane(l) {
+		othersMayPass := !l.Rule().Strict() && !blocksKey
+		if othersMayPass || !outbox.hasLane(l) {
 			continue
 		}
 		p := outbox.all[slices.IndexFunc(outbox.all, func(p *subBatch) bool { return p.lane == l })]

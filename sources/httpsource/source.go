@@ -89,7 +89,8 @@ func open(s *Source, addresses ...string) (*Source, error) {
 	}
 	// Webhooks come under a public name, also if a proxy passes them to a loopback address.
 	isPublic := slices.ContainsFunc(addresses, isOpen) || s.verifier != nil
-	s.anyHost = slices.Contains(o.Hosts, "*") || len(o.Hosts) == 0 && o.authenticates() && isPublic
+	anyByDefault := len(o.Hosts) == 0 && o.authenticates() && isPublic
+	s.anyHost = slices.Contains(o.Hosts, "*") || anyByDefault
 	if o.CertFile != "" {
 		if _, err := s.tlsConfig(nil); err != nil {
 			return nil, err

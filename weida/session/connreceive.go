@@ -147,11 +147,10 @@ func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {
 	oneWay := err != nil || header == nil || p.Kind != wire.KindData
 	var published *order.Arrival
 	if !oneWay {
-		d, derr := parseInitiating(header)
-		if err = derr; err == nil {
-			e := c.ns.Find(d.Endpoint.Value)
-			oneWay = len(batch) > 0 || e != nil && (e.Kind == RoutePuller && !c.numbersTransfersTo(e) ||
-				(e.Kind == RoutePuller || e.Kind == RouteAcceptor) && d.Sequence.Set)
+		var d wire.Data
+		d, err = parseInitiating(header)
+		if err == nil {
+			oneWay = len(batch) > 0 || c.isTransfer(&d)
 			if x.hasSlot && c.published(&d) {
 				published = new(c.newArrival(x.r, &d, batch))
 				k.OneWay()
@@ -175,6 +174,18 @@ func (c *Conn) handleKindless(k transport.Kindless, x exchange) error {
 		return c.dispatchUni(x.r, p, batch, header, unplaced)
 	}
 	return c.dispatchExchange(x.w, x.r, header)
+}
+
+// isTransfer reports whether a kindless stream with that header is a one-way transfer.
+func (c *Conn) isTransfer(d *wire.Data) bool {
+	switch e := c.ns.Find(d.Endpoint.Value); {
+	case e == nil:
+		return false
+	case e.Kind == RoutePuller:
+		return d.Sequence.Set || !c.numbersTransfersTo(e)
+	default:
+		return e.Kind == RouteAcceptor && d.Sequence.Set
+	}
 }
 
 // numbersTransfersTo reports whether every one-way transfer to e has a sequence number, so that a stream

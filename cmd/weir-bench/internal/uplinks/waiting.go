@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/relay"
@@ -51,9 +52,9 @@ func (r *Rig) AtFullHub(ctx context.Context, eventsEach int, period time.Duratio
 	if _, err := edge.Run(bytes.Join(records, []byte("\n")), "push", "--batch", "1000"); err != nil {
 		return s, 0, err
 	}
-	sleep(ctx, backoffTime)
+	beat.Sleep(ctx, backoffTime)
 	link.Bytes.Store(0)
-	sleep(ctx, period)
+	beat.Sleep(ctx, period)
 	traffic = link.Bytes.Load()
 
 	full, err := hub.Admin().Status(ctx)
@@ -102,9 +103,9 @@ func (r *Rig) AwaitingConfirm(ctx context.Context, period time.Duration) (s repo
 	if _, err := requests.Accept(ctx); err != nil {
 		return s, 0, err
 	}
-	sleep(ctx, period/2) // the new link finds its packet size
+	beat.Sleep(ctx, period/2) // the new link finds its packet size
 	link.Datagrams.Store(0)
-	sleep(ctx, period)
+	beat.Sleep(ctx, period)
 	s.Records = 1
 	s.Elapsed = period
 	s.Latency = load.NewHistogram()
@@ -139,11 +140,4 @@ func (r *Rig) relayedEdge(url string) (*launch.Node, *relay.Link, error) {
 	}
 	edge, err := r.weir("edge", launch.EdgeSettings(strings.Replace(url, server.Authority(), near, 1)))
 	return edge, link, err
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
 }

@@ -253,7 +253,9 @@ func (set *sinkSet) setAside(ctx context.Context, sink, prefix string) (ids []st
 		v.mu.Unlock()
 		for _, s := range current.Stats().Shards {
 			id := s.Blocking.ID
-			if sink != "" && sink != v.name || id == (record.ID{}) || !strings.HasPrefix(id.String(), "sha256:"+prefix) {
+			isOtherSink := sink != "" && sink != v.name
+			matches := id != (record.ID{}) && strings.HasPrefix(id.String(), "sha256:"+prefix)
+			if isOtherSink || !matches {
 				continue
 			}
 			if err := current.SetAside(ctx, id); err != nil {
