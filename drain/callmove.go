@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
 )
@@ -18,18 +17,6 @@ type callMover struct {
 	loop     *send.Loop
 
 	adopted map[*retry.Adopted]bool // the calls whose end the retry queue awaits
-}
-
-// callMove says where the result of such a call goes. Its sub-batch stays in the outbox until the letters are stored.
-type callMove struct{ ended func(send.Result) }
-
-// callEnded returns what v means for the pace.
-func (m *callMove) callEnded(v send.Result) (forPace pace.Failure) {
-	m.ended(v)
-	for _, f := range v.Failures {
-		forPace = max(forPace, f.OfEndpoint(new(pace.Backoff)))
-	}
-	return forPace
 }
 
 func (m *callMover) move(p *subBatch, now time.Time) {

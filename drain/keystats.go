@@ -29,16 +29,6 @@ type KeyStats struct {
 	OldestMoving time.Time
 }
 
-// KeyQueue is the undelivered records of a key, as far as the drain has read the log. Key can quote a record.
-type KeyQueue struct {
-	Key      string // at most 256 bytes, without control characters
-	Shard    int
-	Records  int
-	First    record.ID // the record for which the others wait
-	Appended time.Time // of that record
-	Stuck    bool      // that record has failed, and is in the dead-letter store
-}
-
 // StuckKey is a key whose later records wait. Key and Reason can quote a record.
 type StuckKey struct {
 	Key     string // at most 256 bytes, without control characters
@@ -49,8 +39,6 @@ type StuckKey struct {
 	Final   bool // the letter is no longer retried, and waits for an operator
 	Waiting int  // later records in the store
 }
-
-const mostListedKeys = 20
 
 // KeyStats returns a snapshot of the ordering keys. It does no I/O.
 func (d *Drain) KeyStats() (st KeyStats) {

@@ -101,6 +101,18 @@ type FreshStats struct {
 	Oldest time.Time
 }
 
+// KeyQueue is the undelivered records of a key, as far as the drain has read the log. Key can quote a record.
+type KeyQueue struct {
+	Key      string // at most 256 bytes, without control characters
+	Shard    int
+	Records  int
+	First    record.ID // the record for which the others wait
+	Appended time.Time // of that record
+	Stuck    bool      // that record has failed, and is in the dead-letter store
+}
+
+const mostListedKeys = 20
+
 // State is the delivery state of a shard.
 type State uint8
 

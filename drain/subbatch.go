@@ -77,6 +77,19 @@ func (p *subBatch) moveTo(to stage) {
 	p.stage = to
 }
 
+// callMove says where the result of a call goes whose records move to the store.
+// Its sub-batch stays in the outbox until the letters are stored.
+type callMove struct{ ended func(send.Result) }
+
+// callEnded returns what v means for the pace.
+func (m *callMove) callEnded(v send.Result) (forPace pace.Failure) {
+	m.ended(v)
+	for _, f := range v.Failures {
+		forPace = max(forPace, f.OfEndpoint(new(pace.Backoff)))
+	}
+	return forPace
+}
+
 // unanswered reports whether the endpoint has yet to answer p for good.
 func (p *subBatch) unanswered() bool { return p.stage == ready || p.stage == sending }
 

@@ -1,7 +1,6 @@
 package retry
 
 import (
-	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -9,15 +8,6 @@ import (
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 )
-
-// Adopted is a shard's call whose records have moved to the store while it was in flight. Their keys wait until the
-// shard reports its end.
-type Adopted struct {
-	lane     *lane
-	entries  []*entry // nil for a letter that the worker is sending too
-	letters  []deadletter.Letter
-	accepted []bool // nil until the call has ended
-}
 
 // Adopt is like Add for the letters of a call in flight. The caller must call Ended.
 func (q *Queue) Adopt(of route.Stream, letters []deadletter.Letter, keys []order.ID, now time.Time) *Adopted {
@@ -52,24 +42,4 @@ func (q *Queue) Ended(c *Adopted, outcomes []sinks.Outcome) {
 		c.accepted[i] = o.Verdict == sinks.Delivered
 	}
 	q.worker.Waker.Wake()
-}
-
-// finishAdopted removes the letters that adopted calls have delivered, and schedules the others.
-func (w *worker) finishAdopted() {
-	w.index.adopted = slices.DeleteFunc(w.index.adopted, func(c *Adopted) bool {
-		if c.accepted == nil {
-			return false
-		}
-		for i, e := range c.entries {
-			switch {
-			case e == nil || w.index.letters[e.Key].entry != e: // the index was rebuilt
-			case c.accepted[i]:
-				c.lane.delivered(e)
-				w.disk.delivered(e, c.letters[i], time.Now())
-			default:
-				c.lane.queue.Return([]*entry{e})
-			}
-		}
-		return true
-	})
 }

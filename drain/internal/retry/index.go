@@ -32,6 +32,23 @@ type scheduled struct {
 	finished bool           // it has left its key queue, and its removal is yet to be written
 }
 
+// failures is how a letter in a lane with keys has been failing.
+type failures struct {
+	since      time.Time
+	count      int
+	retryAfter time.Time
+	hangs      bool
+}
+
+// Adopted is a shard's call whose records have moved to the store while it was in flight. Their keys wait until the
+// shard reports its end.
+type Adopted struct {
+	lane     *lane
+	entries  []*entry // nil for a letter that the worker is sending too
+	letters  []deadletter.Letter
+	accepted []bool // nil until the call has ended
+}
+
 // reset empties the schedule.
 func (x *index) reset() {
 	x.loaded = false

@@ -30,23 +30,6 @@ type keyOrder struct {
 	settled deadletter.Stats
 }
 
-// keyNotes is what a lane knows about some of its keys, beside their queues.
-type keyNotes struct {
-	names     map[order.ID]string // of those with spilled letters
-	hasMoved  map[order.ID]bool   // a letter of its queue was finished
-	inCall    map[order.ID]bool
-	unremoved map[order.ID]int // letters that have left the queue, but not yet the store
-	// hangsAt is when a letter that hangs may be sent next; see turns.go.
-	hangsAt time.Time
-}
-
-func newKeyNotes() keyNotes {
-	return keyNotes{
-		names: map[order.ID]string{}, hasMoved: map[order.ID]bool{}, inCall: map[order.ID]bool{},
-		unremoved: map[order.ID]int{},
-	}
-}
-
 // keyCheckInterval is how often the worker looks for letters that were dropped, or are no longer in the log.
 const keyCheckInterval = time.Second
 

@@ -17,6 +17,23 @@ import (
 // entry is a letter in a schedule.
 type entry = schedule.Entry[deadletter.Ref]
 
+// keyNotes is what a lane knows about some of its keys, beside their queues.
+type keyNotes struct {
+	names     map[order.ID]string // of those with spilled letters
+	hasMoved  map[order.ID]bool   // a letter of its queue was finished
+	inCall    map[order.ID]bool
+	unremoved map[order.ID]int // letters that have left the queue, but not yet the store
+	// hangsAt is when a letter that hangs may be sent next; see turns.go.
+	hangsAt time.Time
+}
+
+func newKeyNotes() keyNotes {
+	return keyNotes{
+		names: map[order.ID]string{}, hasMoved: map[order.ID]bool{}, inCall: map[order.ID]bool{},
+		unremoved: map[order.ID]int{},
+	}
+}
+
 // lane is the waiting letters of one lane.
 type lane struct {
 	pace.Lane

@@ -21,14 +21,6 @@ import (
 //	has failed in any way                    also for the lane's backoff
 //	has not failed                           for the lane's backoff only once many keys have failed
 
-// failures is how a letter in a lane with keys has been failing.
-type failures struct {
-	since      time.Time
-	count      int
-	retryAfter time.Time
-	hangs      bool
-}
-
 // quotaPatience is how long a spilled letter may be throttled before it counts as parked, if an earlier one of its
 // key was accepted. It outlasts a quota per minute.
 const quotaPatience = 2 * time.Minute

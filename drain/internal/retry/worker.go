@@ -67,6 +67,26 @@ func (w *worker) step(now time.Time) send.Next {
 	return send.Next{At: wait.Earliest(next, status.NextAttempt), Busy: len(w.index.adopted) > 0, Done: w.disk.closed}
 }
 
+// finishAdopted removes the letters that adopted calls have delivered, and schedules the others.
+func (w *worker) finishAdopted() {
+	w.index.adopted = slices.DeleteFunc(w.index.adopted, func(c *Adopted) bool {
+		if c.accepted == nil {
+			return false
+		}
+		for i, e := range c.entries {
+			switch {
+			case e == nil || w.index.letters[e.Key].entry != e: // the index was rebuilt
+			case c.accepted[i]:
+				c.lane.delivered(e)
+				w.disk.delivered(e, c.letters[i], time.Now())
+			default:
+				c.lane.queue.Return([]*entry{e})
+			}
+		}
+		return true
+	})
+}
+
 func worse(a, b send.Health) send.Health {
 	if b.State > a.State {
 		return b
