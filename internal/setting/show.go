@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/weir-agent/weir/internal/glossary"
 )
 
 // Value is the effective value of a key.
@@ -116,13 +118,14 @@ func Reference(w io.Writer, c Config) error {
 	fmt.Fprintf(&b, "# Configuration of %s\n\n", s.Program)
 	s.writeRules(&b)
 	described := map[string]string{}
+	var terms glossary.Page
 	for _, section := range s.all() {
 		if section.Name == "" {
 			b.WriteString("\n## Before the first section\n\n")
 		} else {
 			b.WriteString("\n## " + section.header() + "\n\n")
 		}
-		section.writeReference(&b, described)
+		section.writeReference(&b, described, &terms)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
@@ -153,13 +156,13 @@ func (s *Set) writeRules(b *strings.Builder) {
 // writeReference describes the section and its keys. Neighbors with the same text share an entry.
 // described holds the section in which each key has appeared first; a key with the same default and text
 // is only named.
-func (s *Section) writeReference(b *strings.Builder, described map[string]string) {
+func (s *Section) writeReference(b *strings.Builder, described map[string]string, terms *glossary.Page) {
 	help := s.Help
 	allReload := len(s.keys) > 1 && !slices.ContainsFunc(s.keys, func(k *Key) bool { return !k.Reload })
 	if allReload {
 		help += " All keys *reload*."
 	}
-	wrap(b, "", "", help)
+	wrap(b, "", "", terms.Next(help))
 	b.WriteString("\n")
 	var entries []entry
 	same := map[string][]string{}
@@ -183,6 +186,7 @@ func (s *Section) writeReference(b *strings.Builder, described map[string]string
 		entries = append(entries, entry{same[first], "as in `" + first + "`."})
 	}
 	for _, e := range entries {
+		e.text = terms.Next(e.text)
 		e.write(b)
 	}
 }

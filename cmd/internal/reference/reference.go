@@ -12,6 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
+
+	"github.com/weir-agent/weir/internal/glossary"
 )
 
 // columns is the width at which the descriptions of flags wrap.
@@ -40,7 +42,7 @@ func Commands(root *cobra.Command, title, notes string) string {
 		command(&b, c, shared)
 	}
 	fmt.Fprintf(&b, "\n## Shared flags\n\n```text\n%s```\n", shared.FlagUsagesWrapped(columns))
-	return b.String()
+	return new(glossary.Page).Next(b.String())
 }
 
 func runnable(c *cobra.Command) (all []*cobra.Command) {

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/cli"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
+	"github.com/weir-agent/weir/internal/glossary"
 	"github.com/weir-agent/weir/internal/setting"
 )
 
@@ -52,5 +53,5 @@ func series() string {
 	if err := metrics.Reference(&b); err != nil {
 		panic(err) // cannot happen: every daemon registers the same series
 	}
-	return b.String()
+	return new(glossary.Page).Next(b.String())
 }

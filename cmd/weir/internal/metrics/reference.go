@@ -44,7 +44,8 @@ func Reference(w io.Writer) error {
 		"`_COMPRESSION`, `_CERTIFICATE`, `_CLIENT_CERTIFICATE` and `_CLIENT_KEY`, also with the prefix\n" +
 		"`OTEL_EXPORTER_OTLP_METRICS`; `OTEL_METRIC_EXPORT_INTERVAL`, `_TIMEOUT` and `_MAX_BATCH_SIZE`;\n" +
 		"`OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES`.\n\n" +
-		"A name that ends in `_total` is a counter. The others are gauges, unless they are marked.\n")
+		"A name that ends in `_total` is a counter. The others are gauges, unless they are marked.\n" +
+		"In the descriptions, \"the log\" is the write-ahead log (WAL).\n")
 	table := func(heading string, all []seriesDef) {
 		fmt.Fprintf(&b, "\n## %s\n\n| name (labels) | description |\n|---|---|\n", heading)
 		for _, s := range all {
@@ -68,7 +69,7 @@ func Reference(w io.Writer) error {
 			fmt.Fprintf(&b, "| %s | %s |\n", name, s.help)
 		}
 	}
-	table("The log and its producers", series)
+	table("The WAL and its producers", series)
 	table("Delivery", sinkSeries)
 	table("Delivery to several sinks", multiSinkSeries)
 	b.WriteString("\nWith [several sinks](../guides/routing.md) " +
