@@ -200,7 +200,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
           summary: "the endpoint of sink {{ $labels.sink }} on {{ $labels.instance }} discarded items"
           description: "They are not sent again. Find the reasons in weir's log. Then run weir acknowledge."
       - alert: WeirKeyMissing
@@ -227,7 +227,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#damage
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records to damage"
           description: "weir quarantine salvage prints what is still readable. Check the disk. Then run weir acknowledge."
       - alert: WeirRecordsUnknown
@@ -236,7 +236,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#records-were-lost
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#files-were-removed
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} cannot account for some records"
           description: "They are missing from the dead-letter queue. Restore its files, or run weir acknowledge."
       - alert: WeirRestartLosesLines
