@@ -1,4 +1,4 @@
-"""The connections of a dialling endpoint (docs/weida/protocol.md, "Silence" and "Redialling")."""
+"""The connections of a dialing endpoint (docs/weida/protocol.md, "Silence" and "Redialing")."""
 
 from __future__ import annotations
 
