@@ -24,7 +24,7 @@ demo-fleet: build ## send records from three edges to a hub, directly and throug
 docs: ### regenerate the reference pages from the code
 	$(GO) test -vet=off -count=1 ./weida -run AliasesList -args -update-names
 	$(GO) run ./cmd/weir/internal/docgen -docs docs/reference
-	$(GO) run ./cmd/weida broker config reference >docs/weida/broker-configuration.md
+	$(GO) run -tags cluster ./cmd/weida/internal/docgen -settings >docs/weida/broker-configuration.md
 	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida/commands.md
 
 snapshots: ### record additions to the API, commands, settings, routes, JSON and metrics (docs/reference/compatibility.md)

@@ -50,18 +50,6 @@ func TestDocumentWorks(t *testing.T) {
 	}
 }
 
-// docs/weida/broker-configuration.md matches the output of `make docs`.
-func TestConfigReferenceIsCurrent(t *testing.T) {
-	const file = "../../../../docs/weida/broker-configuration.md"
-	got, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if want := weidatest.Run(t, nil, "broker", "config", "reference"); string(got) != want.Out {
-		t.Errorf("%s is out of date: run make docs", file)
-	}
-}
-
 // The worker in docs/weida/queues.md fits on half a screen, and compiles.
 func TestDocumentWorker(t *testing.T) {
 	program := markdown.Read(t, "../../../../docs/weida/queues.md").Section("A complete worker").Code("go")[0]

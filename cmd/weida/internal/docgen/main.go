@@ -1,4 +1,4 @@
-// Command docgen generates the man pages and the command reference of weida. The reference has the
+// Command docgen generates the man pages and the references of weida. That of the commands has the
 // cluster's commands too, so generate it with -tags cluster.
 package main
 
@@ -13,11 +13,15 @@ import (
 
 func main() {
 	man := flag.String("man", "", "directory for the manual pages; without it, the reference is printed")
+	settings := flag.Bool("settings", false, "print the reference of the broker's configuration instead")
 	flag.Parse()
 	var err error
-	if *man != "" {
+	switch {
+	case *man != "":
 		err = reference.Man(cli.New(), *man)
-	} else {
+	case *settings:
+		err = writeSettings(os.Stdout)
+	default:
 		_, err = fmt.Print(commands())
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	_ "embed"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,9 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 )
 
+//go:embed examples.txt
+var examples string
+
 // write writes the man pages to man and the references to docs. An empty path is skipped.
 func write(man, docs string) error {
 	if man != "" {
@@ -23,7 +27,7 @@ func write(man, docs string) error {
 	if docs == "" {
 		return nil
 	}
-	settings, err := withExamples(configuration())
+	settings, err := reference.WithExamples(configuration(), examples)
 	if err != nil {
 		return err
 	}

@@ -1,18 +1,13 @@
-package main
+package reference
 
 import (
-	_ "embed"
 	"fmt"
 	"strings"
 )
 
-// examples has each heading of the configuration reference, followed by a whole configuration.
-//
-//go:embed examples.txt
-var examples string
-
-// withExamples puts an example after the first paragraph of each section of the reference.
-func withExamples(page string) (string, error) {
+// WithExamples puts an example after the first paragraph of each section of a configuration reference. examples has
+// each heading of the page, followed by a whole configuration.
+func WithExamples(page, examples string) (string, error) {
 	const mark = "\n## "
 	byHeading := map[string]string{}
 	for _, section := range strings.Split("\n"+examples, mark)[1:] {
