@@ -25,7 +25,7 @@ func TestPagesUseAmericanSpelling(t *testing.T) {
 	british := regexp.MustCompile(`(?i)\b\w*(?:` + strings.Join([]string{
 		`(?:behavi|col|fav|flav|hon|neighb)our\w*`,
 		`(?:author|initial|maxim|minim|normal|optim|organ|recogn|serial|summar|synchron)is(?:e[ds]?|ing|ation)`,
-		`(?:cancel|label|model|signal|travel|tunnel)l(?:ed|ing|er)`,
+		`(?:cancel|dial|label|model|signal|travel|tunnel)l(?:ed|ing|er)`,
 		`afterwards|downwards|towards|analyse|artefacts?|catalogue|centre|defence|grey|licence|whilst`,
 	}, "|") + `)\b`)
 	for _, file := range allPages(t) {
