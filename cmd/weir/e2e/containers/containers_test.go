@@ -59,10 +59,18 @@ type probe struct {
 	Get struct{ Path string } `yaml:"httpGet"`
 }
 
+type metadata struct{ Name string }
+
 // example is what the documents of a manifest or a Compose file say about weir, merged.
 type example struct {
-	Data map[string]string
-	Spec struct {
+	Kind     string   // of the last document
+	Metadata metadata // of the last document
+	Data     map[string]string
+	Spec     struct {
+		Claims    []struct{ Metadata metadata } `yaml:"volumeClaimTemplates"`
+		Retention struct {
+			WhenScaled string `yaml:"whenScaled"`
+		} `yaml:"persistentVolumeClaimRetentionPolicy"`
 		Template struct {
 			Spec struct {
 				Grace    int `yaml:"terminationGracePeriodSeconds"`

@@ -184,6 +184,8 @@ func (p *pod) wantBalance(count int) {
 func TestPodsFromTheImage(t *testing.T) {
 	img := buildImage(t)
 	t.Run("a pod's life", func(t *testing.T) { testStatefulSet(t, img) })
+	t.Run("scale down", func(t *testing.T) { testScaleDown(t, img) })
+	t.Run("scale down in an outage", func(t *testing.T) { testScaleDownInAnOutage(t, img) })
 	t.Run("sidecar", func(t *testing.T) { testSidecar(t, img) })
 	t.Run("job", func(t *testing.T) { testJob(t, img) })
 }
