@@ -69,16 +69,17 @@ type Server struct {
 const (
 	headerTimeout   = 5 * time.Second
 	responseTimeout = 30 * time.Second
+	idleTimeout     = 30 * time.Second
 	maxHeader       = 16 << 10
 )
 
 // New listens on both addresses. It calls handler once for each, with local set for the Unix
-// socket. maxWait extends the write timeout, for handlers that block.
-func New(o Settings, handler func(local bool) http.Handler, maxWait time.Duration, log *slog.Logger) (*Server, error) {
+// socket. Requests on the socket have no time limit: only the owner can send them, and some take time in
+// proportion to the stored data, like a backup.
+func New(o Settings, handler func(local bool) http.Handler, log *slog.Logger) (*Server, error) {
 	server := func(h http.Handler, maxConnections int) *http.Server {
 		return &http.Server{
-			Handler: h, ReadHeaderTimeout: headerTimeout, ReadTimeout: responseTimeout, WriteTimeout: responseTimeout +
-				maxWait,
+			Handler: h, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout,
 			MaxHeaderBytes: maxHeader, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 			ConnState: newConnLimiter(maxConnections).onConnState,
 		}
@@ -87,6 +88,8 @@ func New(o Settings, handler func(local bool) http.Handler, maxWait time.Duratio
 		public: server(sameOriginOnly(handler(false), allowedHosts(o.Hosts), o.AnyHost), o.MaxConnections),
 		local:  server(handler(true), o.MaxSocketConnections),
 	}
+	s.public.ReadTimeout = responseTimeout
+	s.public.WriteTimeout = responseTimeout
 	var err error
 	if o.Listen != "" {
 		s.tcp, err = net.Listen("tcp", o.Listen)

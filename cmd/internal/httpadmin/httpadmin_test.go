@@ -29,7 +29,7 @@ func serve(t *testing.T, limit int) (s *Server, entered, release chan struct{}) 
 	}
 	s, err := New(Settings{
 		Listen: "127.0.0.1:0", Socket: filepath.Join(t.TempDir(), "s"), MaxConnections: limit, MaxSocketConnections: 2,
-	}, routes, 0, slog.New(slog.DiscardHandler))
+	}, routes, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

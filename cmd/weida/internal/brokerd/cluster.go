@@ -90,7 +90,7 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 		return err
 	}
 	n.admin.broker = n.node
-	server, err := httpadmin.New(c.Admin, n.routes, brokerapi.MaxWait, log)
+	server, err := httpadmin.New(c.Admin, n.routes, log)
 	if err != nil {
 		return errors.Join(err, n.node.Close())
 	}
@@ -212,11 +212,9 @@ func (n *node) routes(local bool) http.Handler {
 	mux.HandleFunc("GET /api/v1/nodes",
 		func(w http.ResponseWriter, r *http.Request) { httpadmin.JSON(w, n.members(r.Context())) })
 	mux.HandleFunc("POST /api/v1/nodes/drain", func(w http.ResponseWriter, r *http.Request) {
-		liftDeadlines(w)
 		writeResult(w, n.drain(r))
 	})
 	mux.HandleFunc("DELETE /api/v1/nodes", func(w http.ResponseWriter, r *http.Request) {
-		liftDeadlines(w)
 		writeResult(w, n.remove(r))
 	})
 	mux.HandleFunc("GET /api/v1/connectors", func(w http.ResponseWriter, r *http.Request) {
@@ -400,7 +398,6 @@ func (n *node) atOwner(local http.HandlerFunc) http.HandlerFunc {
 		query := r.URL.Path + "?" + r.Form.Encode()
 		if r.Method == http.MethodPost {
 			query = postPrefix + query
-			liftDeadlines(w)
 		}
 		reply, err := n.node.Ask(r.Context(), owner, query)
 		if err != nil {

@@ -19,7 +19,6 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/cmd/internal/service"
-	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
 	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/internal/unixsocket"
@@ -200,7 +199,7 @@ func (d *daemon) open() error {
 		return err
 	}
 	d.admin.broker = d.broker
-	d.server, err = httpadmin.New(c.Admin, d.admin.routes, brokerapi.MaxWait, d.log)
+	d.server, err = httpadmin.New(c.Admin, d.admin.routes, d.log)
 	return err
 }
 

@@ -5,7 +5,6 @@ import (
 	"math"
 	"net/http"
 	"strconv"
-	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
@@ -37,7 +36,6 @@ func (a *admin) repair(w http.ResponseWriter, r *http.Request, change func(path 
 		httpadmin.Text(w, http.StatusNotFound, fmt.Sprintf("there is no queue %q\n", path))
 		return
 	}
-	liftDeadlines(w)
 	n, err := change(path)
 	if err != nil {
 		httpadmin.Text(w, http.StatusConflict, fmt.Sprintf("stopped after %d messages: %v\n", n, err))
@@ -45,11 +43,4 @@ func (a *admin) repair(w http.ResponseWriter, r *http.Request, change func(path 
 	}
 	st, _ := a.broker.Stats(path)
 	httpadmin.JSON(w, brokerapi.Removed{Removed: n, Left: st.Messages})
-}
-
-// liftDeadlines lets a request take as long as a queue of any length needs.
-func liftDeadlines(w http.ResponseWriter) {
-	c := http.NewResponseController(w)
-	_ = c.SetReadDeadline(time.Time{}) // a writer that cannot do this has no deadline
-	_ = c.SetWriteDeadline(time.Time{})
 }

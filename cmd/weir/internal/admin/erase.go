@@ -50,7 +50,6 @@ func (o Options) eraseRoutes(mux *http.ServeMux) {
 			httpadmin.Text(w, http.StatusBadRequest, "erase: "+err.Error()+"\n")
 			return
 		}
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Time{}) // otherwise the client misses only the answer
 		if err := o.Erase(r.Context(), until, wait); err != nil {
 			httpadmin.Text(w, http.StatusConflict, "the erasure is incomplete:\n"+err.Error()+"\n")
 		}

@@ -128,7 +128,9 @@ func changeLetters(ctx context.Context, cfg config.Config, verb string, change a
 func changeInDaemon(ctx context.Context, socket, verb string, change admin.LetterChange,
 ) (res admin.LetterResult, err error) {
 	body, _ := json.Marshal(change) // cannot fail
-	body, err = newAdminClient(socket).request(ctx, http.MethodPost, "/api/v1/deadletter/"+verb, bytes.NewReader(body))
+	client := newAdminClient(socket)
+	client.http.Timeout = 0 // the daemon may have to read the whole dead-letter queue
+	body, err = client.request(ctx, http.MethodPost, "/api/v1/deadletter/"+verb, bytes.NewReader(body))
 	if err != nil {
 		return res, err
 	}

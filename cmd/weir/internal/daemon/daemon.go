@@ -237,7 +237,7 @@ func (d *Daemon) openAdmin(cfg config.Config) (err error) {
 		},
 	}
 	cfg.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
-	if d.outside.admin, err = httpadmin.New(cfg.Admin, api.Handler, 0, d.log); err != nil {
+	if d.outside.admin, err = httpadmin.New(cfg.Admin, api.Handler, d.log); err != nil {
 		return err
 	}
 	return nil
