@@ -1,6 +1,7 @@
 package deadletter
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
@@ -115,14 +116,7 @@ func (s *Store) Find(text string) (record.ID, error) {
 		return record.ID{}, fmt.Errorf("deadletter: %q is not an id: give at least its first %d hex digits", text,
 			minPrefixDigits)
 	}
-	var found []key
-	s.mu.Lock()
-	for k := range s.index {
-		if inKey := hex.EncodeToString(k[:]); strings.HasPrefix(inKey, digits) || strings.HasPrefix(digits, inKey) {
-			found = append(found, k)
-		}
-	}
-	s.mu.Unlock()
+	found := s.keysMatching(digits)
 	switch len(found) {
 	case 0:
 		return record.ID{}, fmt.Errorf("%w: %s", ErrNotFound, text)
@@ -137,6 +131,38 @@ func (s *Store) Find(text string) (record.ID, error) {
 		err = fmt.Errorf("%w: %s", ErrNotFound, text)
 	}
 	return letter.ID, err
+}
+
+// keysMatching returns the keys of the letters whose ids may begin with digits, which are valid hex.
+func (s *Store) keysMatching(digits string) (found []key) {
+	lowest := paddedKey(digits, "0")
+	highest := paddedKey(digits, "f")
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if lowest == highest { // a whole key needs no scan
+		if _, exists := s.index[lowest]; exists {
+			return []key{lowest}
+		}
+		return nil
+	}
+	for k := range s.index {
+		// A prefix includes the first byte, which rules out most keys cheaply.
+		if k[0] != lowest[0] {
+			continue
+		}
+		if bytes.Compare(lowest[:], k[:]) <= 0 && bytes.Compare(k[:], highest[:]) <= 0 {
+			found = append(found, k)
+		}
+	}
+	return found
+}
+
+// paddedKey returns the key of the id that begins with digits, and continues with the digit pad.
+func paddedKey(digits, pad string) (k key) {
+	length := hex.EncodedLen(len(k))
+	padded := digits + strings.Repeat(pad, length)
+	_, _ = hex.Decode(k[:], []byte(padded[:length])) // Find has checked the digits
+	return k
 }
 
 // Get returns the letter with the given id. It returns ErrNotFound if there is none, and a

@@ -73,7 +73,7 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 			do = func(_ context.Context, ids ...record.ID) (int, error) { return len(ids), nil }
 		case "drop":
 			do = s.Drop
-			errs = append(errs, s.announceDrop(slices.Concat(chunks...)))
+			errs = append(errs, s.announceDrop(chunks))
 		}
 		for _, some := range chunks {
 			changed, err := do(ctx, some...)
@@ -141,20 +141,29 @@ func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *L
 	return slices.AppendSeq(chunks, slices.Chunk(ids, changeChunk)), unreadable
 }
 
-// announceDrop calls s.Dropping for the letters with these ids.
-func (s LetterStore) announceDrop(ids []record.ID) error {
-	if s.Dropping == nil || len(ids) == 0 {
+// announceDrop calls s.Dropping for the letters with these ids. It allocates sparingly, because a million letters
+// bring the daemon close to its memory limit.
+func (s LetterStore) announceDrop(chunks [][]record.ID) error {
+	if s.Dropping == nil || len(chunks) == 0 {
 		return nil
 	}
-	wanted := map[record.ID]bool{}
-	for _, id := range ids {
-		wanted[id] = true
-	}
-	var letters []record.Coordinate
-	for letter, err := range s.List() {
-		if err == nil && wanted[letter.ID] {
-			letters = append(letters, letter.Coordinate)
+	wanted := map[deadletter.Ref]bool{}
+	for _, ids := range chunks {
+		for _, id := range ids {
+			wanted[deadletter.RefOf(id)] = true
 		}
+	}
+	letters := make([]record.Coordinate, 0, len(wanted))
+	segment := "" // consecutive letters share one copy of the name
+	for letter, err := range s.List() {
+		if err != nil || !wanted[deadletter.RefOf(letter.ID)] {
+			continue
+		}
+		if letter.Segment != segment {
+			segment = letter.Segment
+		}
+		letter.Segment = segment
+		letters = append(letters, letter.Coordinate)
 		if len(letters) == len(wanted) {
 			break
 		}
