@@ -157,6 +157,9 @@ func (c Config) checkCommand() *cobra.Command {
 	return cmd
 }
 
+// maxAlignedBytes is the longest value to which config show pads the others. A list of peers can have a megabyte.
+const maxAlignedBytes = 200
+
 func (c Config) showCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show", Short: "Print each key's effective value and origin, with secrets hidden",
@@ -178,7 +181,11 @@ func (c Config) showCommand() *cobra.Command {
 				}
 				continue
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\n", one.Key, one.Value, one.Origin)
+			separator := "\t"
+			if len(one.Value) > maxAlignedBytes {
+				separator = "  "
+			}
+			fmt.Fprintf(w, "%s\t%s%s%s\n", one.Key, one.Value, separator, one.Origin)
 		}
 		return errors.Join(w.Flush(), Usage(loaded.Err()))
 	}
