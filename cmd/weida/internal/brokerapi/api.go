@@ -167,6 +167,39 @@ func (c *Client) Newest(ctx context.Context, path string, limit int) ([]Message,
 	return c.messages(ctx, url.Values{"path": {path}, "newest": {strconv.Itoa(limit)}})
 }
 
+// EachPage calls visit with found, which Peek or Newest returned for limit. If MaxPayloads has cut that response
+// short, it fetches and visits the rest. No page is empty, and only a payload above MaxPayloads stays truncated.
+func (c *Client) EachPage(ctx context.Context, path string, found []Message, limit int,
+	visit func([]Message) error,
+) error {
+	for len(found) > 0 {
+		page, cutShort := firstPage(found)
+		if err := visit(page); err != nil {
+			return err
+		}
+		limit -= len(page)
+		if !cutShort || limit <= 0 {
+			break
+		}
+		var err error
+		found, err = c.Peek(ctx, path, page[len(page)-1].Seq, limit, 0)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// firstPage returns the messages before the first truncated one, but at least one message.
+func firstPage(found []Message) (page []Message, cutShort bool) {
+	for i, m := range found {
+		if len(m.Payload) < m.Bytes {
+			return found[:max(i, 1)], true
+		}
+	}
+	return found, false
+}
+
 // Requeue moves the oldest limit waiting messages of a queue to another, or all if limit is 0.
 func (c *Client) Requeue(ctx context.Context, path, to string, limit int) (done Removed, err error) {
 	query := url.Values{"path": {path}, "to": {to}}

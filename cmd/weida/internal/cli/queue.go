@@ -122,11 +122,14 @@ func newPeek() *cobra.Command {
 		if err := checkLimit(limit); err != nil {
 			return err
 		}
-		found, err := brokerapi.NewClient(l.admin).Peek(cmd.Context(), args[0], after, limit, 0)
+		client := brokerapi.NewClient(l.admin)
+		found, err := client.Peek(cmd.Context(), args[0], after, limit, 0)
 		if err != nil {
 			return err
 		}
-		return l.print(cmd.OutOrStdout(), found, raw)
+		return client.EachPage(cmd.Context(), args[0], found, limit, func(page []brokerapi.Message) error {
+			return l.print(cmd.OutOrStdout(), page, raw)
+		})
 	}
 	return cmd
 }
@@ -155,21 +158,25 @@ func newTail() *cobra.Command {
 		defer stop()
 		client := brokerapi.NewClient(l.admin)
 		found, err := client.Newest(ctx, args[0], limit)
-		for last := uint64(0); ; {
-			if err != nil {
-				return err
-			}
-			if err := l.print(cmd.OutOrStdout(), found, raw); err != nil || !follow {
-				return err
-			}
-			if n := len(found); n > 0 {
-				last = found[n-1].Seq
-			}
-			if found, err = client.Peek(ctx, args[0], last, brokerapi.MaxMessages,
-				brokerapi.MaxWait); ctx.Err() != nil {
-				return nil
+		if err != nil {
+			return err
+		}
+		var last uint64
+		show := func(page []brokerapi.Message) error {
+			last = page[len(page)-1].Seq
+			return l.print(cmd.OutOrStdout(), page, raw)
+		}
+		err = client.EachPage(ctx, args[0], found, limit, show)
+		for follow && err == nil {
+			found, err = client.Peek(ctx, args[0], last, brokerapi.MaxMessages, brokerapi.MaxWait)
+			if err == nil {
+				err = client.EachPage(ctx, args[0], found, brokerapi.MaxMessages, show)
 			}
 		}
+		if follow && ctx.Err() != nil {
+			return nil
+		}
+		return err
 	}
 	return cmd
 }
@@ -186,8 +193,8 @@ func (l *adminFlags) print(out io.Writer, found []brokerapi.Message, raw bool) e
 	for _, m := range found {
 		if (raw || l.json) && len(m.Payload) < m.Bytes {
 			return fmt.Errorf(
-				"message %d has %d bytes, but only %d fit in the response: request fewer messages, or consume it "+
-					"with `weida sub`", m.Seq, m.Bytes, len(m.Payload))
+				"message %d has %d bytes, but only %d fit in the response: consume it with `weida sub --queue`",
+				m.Seq, m.Bytes, len(m.Payload))
 		}
 		var err error
 		switch {
