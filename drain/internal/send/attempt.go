@@ -37,6 +37,7 @@ func (l *Loop) Call(permit *pace.Permit, b sinks.Batch, rule order.Rule, finish 
 	}
 	l.worker.Reporter.CallStarted()
 	l.wg.Go(func() {
+		growStack()
 		ofCall.Wait()
 		var out []sinks.Outcome
 		defer func() {
