@@ -132,3 +132,17 @@ require (
 )
 
 tool gotest.tools/gotestsum
+
+// Other toolchains build in these directories, and ./... fails if one disappears while it is being listed.
+ignore (
+	./bin
+	./clients/c
+	./clients/frameworks
+	./clients/independent
+	./clients/java
+	./clients/python
+	./clients/python-weida
+	./clients/rust
+	./clients/typescript
+	./clients/typescript-weida
+)
