@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -77,7 +78,13 @@ func TestUnsentRecordsAreMarked(t *testing.T) {
 	if out := s.Deliver(t.Context(), sinktest.BatchOf("a")); out[0].Verdict != sinks.Retry || out[0].Unsent {
 		t.Errorf("a connection that broke after the request: %+v, want it sent", out[0])
 	}
-	e.Close()
+	// The port of a client always refuses. A closed listener may live on in a parallel test's fork, or lose its port.
+	client, err := net.Dial("tcp", e.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	s = sinktest.Open(t, New, Options{URL: "http://" + client.LocalAddr().String()})
 	if out := s.Deliver(t.Context(), sinktest.BatchOf("a")); out[0].Verdict != sinks.Retry || !out[0].Unsent {
 		t.Errorf("connection refused: %+v, want it unsent", out[0])
 	}
