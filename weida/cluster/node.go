@@ -80,6 +80,7 @@ type Node struct {
 	front   *weida.Listener // serves all queues to producers and consumers
 	unknown sync.Map        // the links that awaitQueue has a timer for, by their Done channel
 	self    Member
+	commits commitLine
 	changed event.Signal   // fires when the cache or ownership changes
 	loaded  chan struct{}  // closed after the initial read of the bucket
 	owning  sync.WaitGroup // goroutines that serve owned queues
@@ -135,7 +136,8 @@ func Start(o Options, front *weida.Listener) (*Node, error) {
 	n := &Node{
 		opts: o, front: front, loaded: make(chan struct{}), cache: newBucketCache(), owned: map[string]*ownership{},
 		running: map[string]*runningConnector{}, proxies: map[string]*proxy{},
-		self: Member{Name: o.Node, Fingerprint: id.Fingerprint(), Peer: advertised(o.Listen, o.Seeds)},
+		commits: commitLine{turn: make(chan struct{}, 1)},
+		self:    Member{Name: o.Node, Fingerprint: id.Fingerprint(), Peer: advertised(o.Listen, o.Seeds)},
 	}
 	if n.engine, err = engine.Start(n.opts.engine()); err != nil {
 		return nil, err

@@ -19,7 +19,6 @@ import (
 	"github.com/weir-agent/weir/internal/replication"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
-	"github.com/weir-agent/weir/weida/cluster/engine"
 )
 
 const (
@@ -343,70 +342,6 @@ func (n *Node) update(ctx context.Context, path string, change func(*Queue) erro
 		q.Generation++
 		return &q, change(&q)
 	})
-}
-
-// errUnavailable means that the cluster gave no usable answer. A change may still have been committed.
-var errUnavailable = errors.New("the cluster is unavailable")
-
-// commitTimeout limits a commit, including the wait for this node to catch up.
-const commitTimeout = 10 * time.Second
-
-// commit writes the resource that build returns, on condition that the bucket has not changed since
-// this node read it, because build may depend on any part of it. After a conflict or a missing
-// reply, commit calls build again, which may then see its own change. On success, the change is in
-// this node's cache.
-func (n *Node) commit(ctx context.Context, key string, build func() (any, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
-	defer cancel()
-	select {
-	case <-n.loaded:
-	case <-ctx.Done():
-		return unavailable(ctx.Err())
-	}
-	for {
-		seen := n.seen()
-		resource, err := build()
-		if err != nil {
-			return err
-		}
-		call, done := context.WithTimeout(ctx, engine.CallTimeout)
-		ack, err := n.engine.JS.Publish(call, bucketSubject+key, encode(resource),
-			jetstream.WithExpectLastSequence(seen), jetstream.WithRetryAttempts(0))
-		done()
-		if err == nil {
-			return n.awaitSeq(ctx, ack.Sequence)
-		}
-		if api, refused := errors.AsType[*jetstream.APIError](err); refused && !isWrongLast(api) {
-			return unavailable(err)
-		}
-		select {
-		case <-time.After(retryDelay):
-		case <-ctx.Done():
-			return unavailable(err)
-		}
-	}
-}
-
-// seen returns the sequence up to which this node has read the bucket.
-func (n *Node) seen() uint64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.cache.seen
-}
-
-// awaitSeq waits until this node has read the bucket up to seq.
-func (n *Node) awaitSeq(ctx context.Context, seq uint64) error {
-	for {
-		changed := n.changed.Next()
-		if n.seen() >= seq {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return unavailable(ctx.Err())
-		}
-	}
 }
 
 // Drain asks a node to hand over its queues. Like Remove, it does not check that the queues keep a majority.

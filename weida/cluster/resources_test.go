@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -48,6 +49,32 @@ func TestClusterValidatesConcurrentChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// A node commits at most one change for each poll of the bucket, so these outlast commitTimeout together.
+func TestClusterCommitsEachOfManyConcurrentChanges(t *testing.T) {
+	t.Parallel()
+	const changes = int(commitTimeout/pollInterval) + 10
+	nodes, _ := startQueue(t, 3)
+	errs := make([]error, changes)
+	var wg sync.WaitGroup
+	for i := range changes {
+		wg.Go(func() {
+			errs[i] = nodes[0].Set(t.Context(), "/q", func(s *Spec) error {
+				if name := fmt.Sprint(i); !slices.Contains(s.Publish, name) {
+					s.Publish = append(s.Publish, name)
+				}
+				return nil
+			})
+		})
+	}
+	wg.Wait()
+	if failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil }); len(failed) > 0 {
+		t.Errorf("%d changes failed, the first with: %v", len(failed), failed[0])
+	}
+	if got := len(nodes[0].queue("/q").Spec.Publish); got != changes {
+		t.Errorf("the queue has %d of %d changes", got, changes)
 	}
 }
 
