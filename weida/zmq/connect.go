@@ -38,7 +38,7 @@ func (s *socket) connect(endpoint string) error {
 	if s.isClosed {
 		return ErrClosed
 	}
-	if s.kind.queuesAhead() && !s.options.Immediate {
+	if s.queuesWhileDisconnected() {
 		d.pipe = s.newPipe(d.origin, &d.in)
 		if err := s.addPipeLocked(d.pipe); err != nil {
 			return err
@@ -47,6 +47,16 @@ func (s *socket) connect(endpoint string) error {
 	s.addAttachmentLocked(d.origin)
 	s.spawn(d.origin, d.run)
 	return nil
+}
+
+func (s *socket) queuesWhileDisconnected() bool {
+	switch {
+	case s.options.Immediate:
+		return false
+	case s.kind.publishes():
+		return s.options.KeepSubscriptions
+	}
+	return s.kind.queuesAhead()
 }
 
 // dialer keeps a socket connected to one endpoint.

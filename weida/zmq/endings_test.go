@@ -52,6 +52,8 @@ type tuning struct {
 	SendQueue, ReceiveQueue             int
 	Heartbeat, HeartbeatTimeout, Linger time.Duration
 	InProcess                           bool
+
+	keepSubscriptions, heartbeatWhenIdle bool // libzmq has no such options
 }
 
 // actor is a party whose end can be observed.
@@ -245,7 +247,7 @@ func (s *stage) slowReceiver() outcome {
 }
 
 func (s *stage) senderClosesFirst() outcome {
-	s.join("PULL", tuning{ReceiveQueue: 10}, "PUSH", tuning{})
+	s.join("PULL", tuning{ReceiveQueue: 10, heartbeatWhenIdle: true}, "PUSH", tuning{})
 	return s.closeBeforeReading(s.peer, s.subject)
 }
 
@@ -328,7 +330,7 @@ func (s *stage) replierClosesFirst() outcome {
 // restarts sends a burst while the peer is away.
 func restarts(subjectKind, peerKind kind) func(*stage) outcome {
 	return func(s *stage) outcome {
-		s.join(subjectKind, tuning{}, peerKind, tuning{})
+		s.join(subjectKind, tuning{keepSubscriptions: true}, peerKind, tuning{})
 		s.peer.close()
 		s.subject.awaitPeers(1, 1)
 		if err := s.sendBurst(s.subject, smallBytes); err != nil {

@@ -10,7 +10,7 @@ import (
 
 // libzmq closes a TCP connection as soon as its kernel has the last message. A PING then resets the connection, which
 // destroys the messages that are still in that kernel. A peer with heartbeats needs PINGs nevertheless, because its
-// own go unanswered while they wait behind unread messages. Hence (docs/weida/zeromq.md, "Heartbeats"):
+// own go unanswered while they wait behind unread messages. Hence, with Options.HeartbeatWhenIdle:
 //
 //	the peer                             gets a PING
 //	has sent a PING, or is not on TCP    at each interval
@@ -106,7 +106,7 @@ func (s *session) pingIfDue(interval time.Duration) time.Duration {
 
 func (s *session) pingsOnlyWhenIdleLocked() bool {
 	_, isTCP := s.link.conn.(*net.TCPConn)
-	return isTCP && !s.pipe.heartbeat.peerPings
+	return s.socket.options.HeartbeatWhenIdle && isTCP && !s.pipe.heartbeat.peerPings
 }
 
 // lookForPing lets a reader that has stalled read ahead. One that waits for input would have seen a PING.

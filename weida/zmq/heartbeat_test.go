@@ -21,8 +21,11 @@ func (n *node) awaitPong() {
 }
 
 // slowPull returns a socket with heartbeats whose queue holds one message, and a TCP connection that sends it input.
-func slowPull(t *testing.T, input string) (*node, net.Conn) {
-	pull := newNode(t, "PULL", Options{ReceiveHighWaterMark: 1, HeartbeatInterval: pause, HeartbeatTimeout: patience})
+func slowPull(t *testing.T, o Options, input string) (*node, net.Conn) {
+	o.ReceiveHighWaterMark = 1
+	o.HeartbeatInterval = pause
+	o.HeartbeatTimeout = patience
+	pull := newNode(t, "PULL", o)
 	conn, err := net.Dial("tcp", strings.TrimPrefix(pull.bind(anyPort), "tcp://"))
 	must(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
@@ -41,14 +44,24 @@ func awaitOutput(t *testing.T, conn net.Conn, text string, count int) {
 	}
 }
 
+func TestByDefaultAFullSocketPingsAndReadsNoFurther(t *testing.T) {
+	pull, conn := slowPull(t, Options{}, strings.Repeat("\x00\x01x", 100))
+	awaitOutput(t, conn, "PING", 3)
+	pull.core.mu.Lock()
+	defer pull.core.mu.Unlock()
+	if queued := pull.core.pipes[0].in.length; queued > 1 {
+		t.Errorf("queued %d messages with a high-water mark of 1", queued)
+	}
+}
+
 func TestAnIdleTCPPeerIsPinged(t *testing.T) {
-	_, conn := slowPull(t, "")
+	_, conn := slowPull(t, Options{HeartbeatWhenIdle: true}, "")
 	awaitOutput(t, conn, "PING", 3)
 }
 
 func TestAPeerIsPingedIfItsOwnPingWaitsBehindMessages(t *testing.T) {
 	messages := strings.Repeat("\x00\x01x", 100)
-	_, conn := slowPull(t, messages+command("\x04PING\x00\x00")+messages)
+	_, conn := slowPull(t, Options{HeartbeatWhenIdle: true}, messages+command("\x04PING\x00\x00")+messages)
 	awaitOutput(t, conn, "PING", 3)
 }
 
@@ -57,7 +70,7 @@ func TestAPeerWithUnreadMessagesIsNotPingedOrReadWithoutLimit(t *testing.T) {
 	const frames = 1024
 	const limit = 1 + readAheadBytes/(frames*frameOverheadBytes)
 	message := strings.Repeat("\x01\x00", frames-1) + "\x00\x00"
-	pull, _ := slowPull(t, strings.Repeat(message, 2*limit))
+	pull, _ := slowPull(t, Options{HeartbeatWhenIdle: true}, strings.Repeat(message, 2*limit))
 	pull.awaitPeers(1, 0)
 
 	var pings int

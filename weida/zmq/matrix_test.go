@@ -56,6 +56,7 @@ func (r role) options() Options {
 	o := Options{
 		Identity: r.Identity, Linger: cmp.Or(r.Linger, patience),
 		SendHighWaterMark: r.SendQueue, ReceiveHighWaterMark: r.ReceiveQueue,
+		KeepSubscriptions: r.keepSubscriptions, HeartbeatWhenIdle: r.heartbeatWhenIdle,
 	}
 	if r.Heartbeat > 0 {
 		o.HeartbeatInterval = r.Heartbeat

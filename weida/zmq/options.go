@@ -68,6 +68,13 @@ type Options struct {
 	// HeartbeatOlderPeers extends HeartbeatInterval to peers that announce ZMTP 3.0, which has no PING. JeroMQ answers
 	// PINGs nevertheless. A peer that does not is disconnected whenever it is idle.
 	HeartbeatOlderPeers bool
+	// HeartbeatWhenIdle sends no PING to a TCP peer whose messages are unread, unless that peer sends PINGs too. A PING
+	// can destroy the last messages of a libzmq sender that has closed. A peer with heartbeats must not have a longer
+	// interval, and ReceiveHighWaterMark may be exceeded by 32 MiB while the socket looks for its first PING.
+	HeartbeatWhenIdle bool
+	// KeepSubscriptions makes a connecting PUB or XPUB keep a peer's subscriptions and queue while that peer restarts,
+	// as libzmq does (RFC 29). By default, the peer misses those messages. Immediate overrides it.
+	KeepSubscriptions bool
 }
 
 // The limits that have no option.

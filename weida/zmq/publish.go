@@ -69,7 +69,7 @@ func (s *publisher) open(k kind, o Options) error {
 // Send queues a message for each peer that has subscribed to a prefix of its first frame. It never waits: a peer
 // whose queue is full misses the message, and so does one whose subscription has not arrived yet.
 //
-// An endpoint that the socket connects to keeps its queue and its subscriptions while its peer restarts.
+// With Options.KeepSubscriptions, an endpoint that the socket connects to keeps its queue while its peer restarts.
 func (s *publisher) Send(ctx context.Context, frames ...[]byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -46,7 +46,7 @@ func TestSlowSubscribersShareOneCopy(t *testing.T) {
 
 func TestARestartedSubscriberKeepsItsSubscriptionsForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sub, pub := inproc(t, "SUB", Options{}, "PUB", Options{ReconnectInterval: time.Second})
+		sub, pub := inproc(t, "SUB", Options{}, "PUB", Options{KeepSubscriptions: true, ReconnectInterval: time.Second})
 		sub.subscribe("a")
 		synctest.Wait()
 		sub.close()
@@ -75,6 +75,28 @@ func TestARestartedSubscriberKeepsItsSubscriptionsForAWhile(t *testing.T) {
 	})
 }
 
+func TestByDefaultARestartedSubscriberGetsNoEarlierMessage(t *testing.T) {
+	for _, o := range []Options{{}, {KeepSubscriptions: true, Immediate: true}} {
+		for _, k := range []kind{"PUB", "XPUB"} {
+			synctest.Test(t, func(t *testing.T) {
+				sub, pub := inproc(t, "SUB", Options{}, k, o)
+				sub.subscribe("")
+				synctest.Wait()
+				sub.close()
+				synctest.Wait()
+				pub.say("stale")
+
+				successor := newNode(t, "SUB", Options{Context: sub.core.options.Context})
+				successor.subscribe("")
+				successor.bind("inproc://test")
+				<-time.After(time.Minute)
+				pub.say("current")
+				successor.expect("current")
+			})
+		}
+	}
+}
+
 // This is what libzmq sends for two subscriptions and two cancellations.
 func TestOneCancellationEndsAPeersRepeatedSubscription(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -87,7 +109,7 @@ func TestOneCancellationEndsAPeersRepeatedSubscription(t *testing.T) {
 
 func TestAPublisherClosesAtOnceWhileItsSubscriberIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sub, pub := inproc(t, "SUB", Options{}, "PUB", Options{})
+		sub, pub := inproc(t, "SUB", Options{}, "PUB", Options{KeepSubscriptions: true})
 		sub.subscribe("a")
 		synctest.Wait()
 		sub.close()

@@ -81,9 +81,9 @@ func (k kind) peers() []kind {
 }
 
 // queuesAhead reports whether a socket queues messages for an endpoint while it is not connected to it. The other
-// types address a connection: by its identity or its request, or to subscribe.
+// types address a connection: by its identity, its request or its subscriptions.
 func (k kind) queuesAhead() bool {
-	return k == "PUSH" || k == "DEALER" || k == "REQ" || k == "PAIR" || k.publishes()
+	return k == "PUSH" || k == "DEALER" || k == "REQ" || k == "PAIR"
 }
 
 // reportsLastSend reports whether Close covers the time since the last Send. A REQ socket reports a loss from Receive,
