@@ -78,6 +78,8 @@ type Options struct {
 	Columns   *map[string]string
 	TimeField string
 	TimeZone  string
+
+	OrderedBatches bool
 }
 
 // Declare declares the settings of the section [sink.mysql].
@@ -103,6 +105,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type datetime(6) or timestamp(6) for the UTC time weir stored the record. Empty: none.")
 	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField, &o.TimeZone)
+	sqlsink.DeclareOrderedBatches(s, &o.OrderedBatches)
 	s.Bool("accept_loss", &o.AcceptLoss,
 		"Deliver to a server with innodb_flush_log_at_trx_commit = 0, which loses commits when it crashes.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)

@@ -13,6 +13,14 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
+// The rows of a batch share now(), so a table that is sorted by it needs a statement for each record of a key.
+func TestOrderedBatchesAreOffByDefault(t *testing.T) {
+	s := sinktest.Open(t, New, Options{URL: "mysql://weir@127.0.0.1/weir"}) // it does not connect
+	if sinks.AbilitiesOf(s).KeepsOrder {
+		t.Error("the sink asks for several records of a key in one batch")
+	}
+}
+
 func TestTheUsersOwnTable(t *testing.T) {
 	server := mysqltest.Start(t)
 	server.Exec("CREATE USER writer IDENTIFIED BY '"+mysqltest.Password+"'", "CREATE TABLE orders (n int)",
@@ -21,6 +29,7 @@ func TestTheUsersOwnTable(t *testing.T) {
 		server.Exec(append([]string{"DROP TABLE IF EXISTS orders"}, statements...)...)
 		return sinktest.Open(t, New, Options{
 			URL: server.URL(user), PasswordFile: mysqltest.PasswordFile(t), Table: "orders", Columns: sqltest.Columns(),
+			OrderedBatches: true,
 		})
 	}
 	const partitions = " PARTITION BY RANGE COLUMNS (at) (PARTITION p VALUES LESS THAN ('%d-01-01'))"

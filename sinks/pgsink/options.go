@@ -72,6 +72,8 @@ type Options struct {
 	Columns   *map[string]string
 	TimeField string
 	TimeZone  string
+
+	OrderedBatches bool
 }
 
 // Declare declares the settings of the section [sink.postgres].
@@ -96,6 +98,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("appended_column", &o.AppendedColumn, "",
 		"Column of type timestamptz for the time weir stored the record. Empty: none.")
 	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField, &o.TimeZone)
+	sqlsink.DeclareOrderedBatches(s, &o.OrderedBatches)
 	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to an unlogged table, which a crash or failover empties.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting and logging in, per host.")

@@ -37,13 +37,23 @@ func bouncer(t testing.TB, server *pgtest.Server) string {
 	return address
 }
 
+// The rows of a batch share now(), so a table that is sorted by it needs a statement for each record of a key.
+func TestOrderedBatchesAreOffByDefault(t *testing.T) {
+	s := sinktest.Open(t, New, Options{URL: "postgres://weir@127.0.0.1/weir"}) // it does not connect
+	if sinks.AbilitiesOf(s).KeepsOrder {
+		t.Error("the sink asks for several records of a key in one batch")
+	}
+}
+
 func TestTheUsersOwnTable(t *testing.T) {
 	server := pgtest.Start(t, "timezone = 'Asia/Tokyo'\n")
 	server.Exec("CREATE ROLE writer LOGIN PASSWORD '"+pgtest.Password+"'", "CREATE DOMAIN short AS varchar(8)")
 	address := bouncer(t, server)
 	open := func(t *testing.T, statements ...string) *Sink {
 		server.Exec(append([]string{"DROP TABLE IF EXISTS orders"}, statements...)...)
-		return sinktest.Open(t, New, Options{URL: "postgres://writer@" + address + "/weir", Table: "orders", Columns: sqltest.Columns()})
+		return sinktest.Open(t, New, Options{
+			URL: "postgres://writer@" + address + "/weir", Table: "orders", Columns: sqltest.Columns(), OrderedBatches: true,
+		})
 	}
 	const table = "CREATE TABLE orders (record_id text, n int NOT NULL, who short, at timestamptz, paid bool, tags text[], " +
 		"UNIQUE (record_id, at)) PARTITION BY RANGE (at); CREATE TABLE part PARTITION OF orders DEFAULT"

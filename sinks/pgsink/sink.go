@@ -83,7 +83,7 @@ func (s *Sink) Close() error {
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
-		ReportsProgress: true, IgnoresBatchKey: true, KeepsOrder: true,
+		ReportsProgress: true, IgnoresBatchKey: true, KeepsOrder: s.opts.OrderedBatches,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
 	}
 }

@@ -101,3 +101,9 @@ func Reason(message string, err error) string {
 	}
 	return sinks.CleanReason(message)
 }
+
+// DeclareOrderedBatches declares the setting that turns on sinks.Abilities.KeepsOrder.
+func DeclareOrderedBatches(s *setting.Section, on *bool) {
+	s.Bool("ordered_batches", on, "With drain.order_key or drain.never_overtake, insert several ordered records with "+
+		"one statement. This is much faster, but their rows share the value of now().")
+}

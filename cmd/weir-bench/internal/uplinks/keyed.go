@@ -124,7 +124,8 @@ func (r *Rig) KeyedToPostgres(ctx context.Context, k Keyed, url string) (took ti
 		_, dropErr := psql(context.WithoutCancel(ctx), url, "DROP TABLE "+table)
 		err = errors.Join(err, dropErr)
 	}()
-	const sink = "[sink]\ntype = 'postgres'\n[sink.postgres]\nurl = %q\ntable = %q\npayload_type = 'text'\n"
+	const sink = "[sink]\ntype = 'postgres'\n[sink.postgres]\nurl = %q\ntable = %q\npayload_type = 'text'\n" +
+		"ordered_batches = true\n"
 	took, err = r.drainKeyed(ctx, k, fmt.Sprintf(sink, url, table))
 	if err != nil {
 		return 0, err
