@@ -105,8 +105,16 @@ func (s *session) pingIfDue(interval time.Duration) time.Duration {
 }
 
 func (s *session) pingsOnlyWhenIdleLocked() bool {
+	return s.socket.options.HeartbeatWhenIdle && s.isTCP() && !s.pipe.heartbeat.peerPings
+}
+
+func (s *session) pingsBusyTCPPeers() bool {
+	return s.hasHeartbeat() && s.isTCP() && !s.socket.options.HeartbeatWhenIdle
+}
+
+func (s *session) isTCP() bool {
 	_, isTCP := s.link.conn.(*net.TCPConn)
-	return s.socket.options.HeartbeatWhenIdle && isTCP && !s.pipe.heartbeat.peerPings
+	return isTCP
 }
 
 // lookForPing lets a reader that has stalled read ahead. One that waits for input would have seen a PING.

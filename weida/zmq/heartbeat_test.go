@@ -54,6 +54,15 @@ func TestByDefaultAFullSocketPingsAndReadsNoFurther(t *testing.T) {
 	}
 }
 
+func TestALossThatAPingMayHaveCausedNamesTheOption(t *testing.T) {
+	pull, conn := slowPull(t, Options{}, "\x00\x01x")
+	pull.await("a full queue", func() bool { return pull.core.waiting.length > 0 })
+	must(t, conn.(*net.TCPConn).SetLinger(0)) // so that closing resets the connection
+	must(t, conn.Close())
+	pull.expect("x")
+	pull.awaitWarning("Options.HeartbeatWhenIdle")
+}
+
 func TestAnIdleTCPPeerIsPinged(t *testing.T) {
 	_, conn := slowPull(t, Options{HeartbeatWhenIdle: true}, "")
 	awaitOutput(t, conn, "PING", 3)

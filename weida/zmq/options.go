@@ -48,8 +48,9 @@ type Options struct {
 	// is negative, they do not wait.
 	Linger time.Duration
 
-	// Logger gets a warning for each refused peer, protocol error and loss of messages. Connections that fail or
-	// end in the usual ways are logged at the debug level. The default is slog.Default().
+	// Logger gets a warning for each refused peer, protocol error and loss of messages, except for those that a
+	// subscriber misses. Connections that fail or end in the usual ways are logged at the debug level. The default is
+	// slog.Default().
 	Logger *slog.Logger
 
 	// Immediate queues messages only for peers that are connected, like ZMQ_IMMEDIATE. A peer's queue then ends with
@@ -69,8 +70,8 @@ type Options struct {
 	// PINGs nevertheless. A peer that does not is disconnected whenever it is idle.
 	HeartbeatOlderPeers bool
 	// HeartbeatWhenIdle sends no PING to a TCP peer whose messages are unread, unless that peer sends PINGs too. A PING
-	// can destroy the last messages of a libzmq sender that has closed. A peer with heartbeats must not have a longer
-	// interval, and ReceiveHighWaterMark may be exceeded by 32 MiB while the socket looks for its first PING.
+	// can destroy the last messages of a libzmq sender that has closed. A peer with heartbeats is not protected, and
+	// must not have a longer interval. To find its first PING, the socket may exceed ReceiveHighWaterMark by 32 MiB.
 	HeartbeatWhenIdle bool
 	// KeepSubscriptions makes a connecting PUB or XPUB keep a peer's subscriptions and queue while that peer restarts,
 	// as libzmq does (RFC 29). By default, the peer misses those messages. Immediate overrides it.

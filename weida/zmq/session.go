@@ -140,6 +140,10 @@ func (s *session) detach(failure error) {
 	if mayLoseOutput || mayLoseInput {
 		s.log.Warn("zmq: messages in transit may be lost, because their connection has failed", "error", failure)
 	}
+	if mayLoseInput && s.pingsBusyTCPPeers() {
+		s.log.Warn("zmq: a PING can destroy the last messages of a libzmq sender that has closed; see " +
+			"Options.HeartbeatWhenIdle")
+	}
 }
 
 func (a *attachment) logDiscarded(log *slog.Logger, messages int) {
