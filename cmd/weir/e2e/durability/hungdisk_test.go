@@ -26,10 +26,15 @@ func TestHungDisk(t *testing.T) {
 			r.Start()
 			r.load(10)
 			r.stop()
-			r.Start() // now it must read the backlog from disk
+			r.Start()
+			// weir may have read that backlog already, and a drain that keeps up reads from memory. Only a
+			// backlog in a sealed segment makes a read certain.
+			r.commandDrain("pause")
+			r.load(40)
 			fault := disk.Add(disktest.Fault{Ops: op, Name: name + "/shard_00", Delay: time.Hour})
 			r.faulty.Store(true)
 			r.end.up.Store(true)
+			r.commandDrain("resume")
 			var producers sync.WaitGroup
 			producers.Go(func() { r.load(20) })
 			r.awaitFault(fault)
@@ -41,5 +46,12 @@ func TestHungDisk(t *testing.T) {
 			r.checkRecovers()
 			r.verify(op.String() + " hangs")
 		})
+	}
+}
+
+func (r *rig) commandDrain(verb string) {
+	r.t.Helper()
+	if out, err := r.Command("drain", verb).CombinedOutput(); err != nil {
+		r.t.Errorf("weir drain %s: %v\n%s", verb, err, out)
 	}
 }
