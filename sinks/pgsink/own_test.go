@@ -52,7 +52,8 @@ func TestTheUsersOwnTable(t *testing.T) {
 	open := func(t *testing.T, statements ...string) *Sink {
 		server.Exec(append([]string{"DROP TABLE IF EXISTS orders"}, statements...)...)
 		return sinktest.Open(t, New, Options{
-			URL: "postgres://writer@" + address + "/weir", Table: "orders", Columns: sqltest.Columns(), OrderedBatches: true,
+			URL: "postgres://writer@" + address + "/weir", Table: "orders", Columns: sqltest.Columns(),
+			OrderedBatches: true,
 		})
 	}
 	const table = "CREATE TABLE orders (record_id text, n int NOT NULL, who short, at timestamptz, paid bool, tags text[], " +
