@@ -134,10 +134,12 @@ func (w *pending) admit(b source.Batch) {
 	w.tracker.Push(batch, b.SaveEnd && w.router.KeepsBatchKeys())
 }
 
-// admitAhead adds a record that a search has found, unless the batcher was faster.
+// admitAhead adds a record that a search has found, unless the batcher or an earlier search was faster.
 func (w *pending) admitAhead(found source.List) {
 	l := w.lanes.Of(w.router.StreamOf(&found.Records[0]))
-	if w.tracker.HasRead(found.Start()) {
+	// No key queue tracks a record that lacks its key, so each new scan finds it again until it is acknowledged.
+	foundBefore := w.outbox.recordAt(found.Start()) != nil
+	if foundBefore || w.tracker.HasRead(found.Start()) {
 		return
 	}
 	batch := new(window.Batch)

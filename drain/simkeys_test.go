@@ -15,7 +15,7 @@ import (
 )
 
 // keptKeySeeds are histories with keys that have found a fault in the drain.
-var keptKeySeeds = []uint64{43, 96, 112, 115, 139, 142, 147, 1301, 1538, 1624, 2516}
+var keptKeySeeds = []uint64{43, 96, 112, 115, 139, 142, 147, 1301, 1367, 1538, 1624, 2516}
 
 // TestSimulationWithKeys runs the histories of TestSimulation with an order key, and checks the order at the endpoint.
 func TestSimulationWithKeys(t *testing.T) {
