@@ -11,7 +11,7 @@ import (
 // WantOrderKept checks that no row is stored after a record that fails, whoever rejects it. open returns a sink with
 // Columns for an empty table in which n is unique. count returns the rows of that table.
 func WantOrderKept(t *testing.T, open func(*testing.T) sinks.Sink, count func() int) {
-	good := func(n int) string { return fmt.Sprintf(`{"n":%d,"at":1790000000}`, n) }
+	good := func(n int64) string { return fmt.Sprintf(`{"n":%d,"at":1790000000}`, n) }
 	for name, bad := range map[string]string{
 		"not UTF-8":        "\xff",
 		"not JSON":         "text",
