@@ -15,6 +15,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -112,18 +113,28 @@ func (h *mergeHistory) copyOver(from, to *vfstest.Disk, replaces func() bool) {
 	}
 }
 
+// closeMerged closes a log whose hash chain may consist of files from two directories. The log is right to report that
+// as a broken chain, and must keep every record all the same.
+func (h *mergeHistory) closeMerged(log *wab.Log) {
+	h.t.Helper()
+	err := log.Close()
+	if _, chainIsBroken := errors.AsType[*chain.BrokenError](err); !chainIsBroken {
+		h.must(err)
+	}
+}
+
 // wantEverything lets the log remove what it takes for confirmed, and then expects every owed record.
 func (h *mergeHistory) wantEverything(disk *vfstest.Disk) {
 	h.t.Helper()
 	before := strings.Join(disk.Names(), "\n")
-	closeLog(h.t, open(h.t, disk))
+	h.closeMerged(open(h.t, disk))
 	log := open(h.t, disk)
 	for _, s := range log.Shards() {
 		h.confirm(s, 1<<20)
 	}
 	_, err := quarantine.Reclaim(disk, crashOptions().Codec, h.receive)
 	h.must(err)
-	closeLog(h.t, log)
+	h.closeMerged(log)
 	if len(h.owed) > 0 {
 		h.t.Fatalf("%d records are lost from\n%s", len(h.owed), before)
 	}
