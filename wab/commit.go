@@ -11,7 +11,6 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // spareBuffers is the number of group buffers kept for reuse.
@@ -272,11 +271,11 @@ func (c *committer) writeLocked(g *group) {
 	if g.durable {
 		c.lastAppends, c.lastRecords = g.appends, g.count
 	}
-	file := f.file
+	w := written{file: f.file, name: f.name, from: g.start, to: g.end}
 	c.mu.Unlock()
-	_, err := file.WriteAt(out, g.start)
+	_, err := w.file.WriteAt(out, g.start)
 	if err == nil && g.buffered { // Durable records get the same check after their sync
-		err = segfile.HasName(file)
+		err = w.checkName(c.log.fs)
 	}
 	if err == nil {
 		c.recent.Add(f, g.start, out, c.log.limits.segmentBytes.Load())
@@ -299,6 +298,7 @@ func (c *committer) writeLocked(g *group) {
 		f.first = g.time
 	}
 	f.off, f.index, f.last = g.end, g.first+uint64(g.count)-1, g.time
+	f.lastGroup = g.start
 	c.stats.countWritten(g)
 	c.stats.groups++
 	c.faults.Clear("write")
@@ -314,12 +314,11 @@ func (c *committer) writeLocked(g *group) {
 }
 
 type syncTarget struct {
-	f     *segmentFile
-	file  vfs.File // a copy of f.file, which may change while mu is released
-	off   int64
-	index uint64
-	took  time.Duration
-	err   error
+	f       *segmentFile
+	written // the groups that are not synced yet
+	index   uint64
+	took    time.Duration
+	err     error
 }
 
 // syncLocked takes the sync turn and syncs every dirty file, in order. It releases mu for the I/O.
@@ -330,7 +329,8 @@ func (c *committer) syncLocked() {
 	targets := make([]syncTarget, 0, 2)
 	for _, f := range c.dirty {
 		f.syncBegun = f.off
-		targets = append(targets, syncTarget{f: f, file: f.file, off: f.off, index: f.index})
+		unsynced := written{file: f.file, name: f.name, from: f.synced, to: f.off}
+		targets = append(targets, syncTarget{f: f, written: unsynced, index: f.index})
 	}
 	c.mu.Unlock()
 	for i := range targets {
@@ -338,7 +338,7 @@ func (c *committer) syncLocked() {
 		targets[i].err = targets[i].file.SyncData()
 		targets[i].took = time.Since(began)
 		if targets[i].err == nil {
-			targets[i].err = segfile.HasName(targets[i].file)
+			targets[i].err = targets[i].checkName(c.log.fs)
 		}
 		if targets[i].err == nil {
 			if f := c.log.opts.Observer.Synced; f != nil {
@@ -369,8 +369,8 @@ func (c *committer) syncDoneLocked(t syncTarget) {
 	case t.f.failed != nil: // retired meanwhile: its groups are nacked
 	default:
 		c.faults.Clear("sync")
-		t.f.synced, t.f.syncedIndex = t.off, t.index
-		if t.f.off == t.off {
+		t.f.synced, t.f.syncedIndex = t.to, t.index
+		if t.f.off == t.to {
 			c.dropDirtyLocked(t.f)
 		}
 	}

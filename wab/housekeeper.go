@@ -178,6 +178,7 @@ func (h *housekeeper) sealClosed() (failed bool) {
 // seal writes the footer, then truncates, syncs and renames the file. The rename is the commit
 // point. No other goroutine writes or syncs a segment that is closed and synced.
 func (h *housekeeper) seal(f *segmentFile) error {
+	h.dropUnlinked(f)
 	file := f.file
 	if file == nil {
 		var err error
@@ -487,16 +488,16 @@ func (h *housekeeper) restoreRemoved() (failed bool) {
 
 // findRemoved retires idle segments that were deleted. The committer checks the ones it writes to.
 func (h *housekeeper) findRemoved() {
-	files := map[*segmentFile]vfs.File{}
+	files := map[*segmentFile]written{}
 	h.mu.Lock()
 	for _, f := range h.segs {
 		if f.file != nil && f.index > 0 && f.failed == nil {
-			files[f] = f.file
+			files[f] = f.lastWrittenLocked()
 		}
 	}
 	h.mu.Unlock()
-	for f, file := range files {
-		if err := segfile.HasName(file); errors.Is(err, ErrRemoved) {
+	for f, last := range files {
+		if err := last.checkName(h.log.fs); errors.Is(err, ErrRemoved) {
 			h.mu.Lock()
 			h.commit.retireLocked(f, "restore", fmt.Errorf("wab: %s: %w", f.name, err))
 			h.mu.Unlock()

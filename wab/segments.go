@@ -111,6 +111,7 @@ type segmentFile struct {
 	size      int64    // file size, including footerRoom
 	tail      int64    // end of the groups that are written or being written
 	off       int64    // end of the written groups
+	lastGroup int64    // start of the last group that this run has written
 	index     uint64   // last index before off
 	syncBegun int64    // value of off when the last sync began; see place
 	synced    int64

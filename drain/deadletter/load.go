@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -67,6 +68,7 @@ func (s *Store) loadFile(f *file, last bool) error {
 	} else {
 		defer handle.Close() // read-only
 	}
+	f.size = readback.Size(handle, f.size)
 	w, empty, err := openWalker(f.name, handle, f.size, s.opts.Codec)
 	if _, ok := errors.AsType[*CorruptError](err); ok {
 		if empty {

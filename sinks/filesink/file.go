@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -65,6 +66,7 @@ func (o *output) repair(f vfs.File) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	size = readback.Size(f, size)
 	whole := size
 	var spans []span
 	if o.journal != nil {

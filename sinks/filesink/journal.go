@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -244,7 +245,7 @@ func (j *journal) began(f vfs.File) bool {
 	if err != nil {
 		return false
 	}
-	_, spans, _ := j.intact(f, size) // there are none after an error
+	_, spans, _ := j.intact(f, readback.Size(f, size)) // there are none after an error
 	return len(spans) > 0
 }
 

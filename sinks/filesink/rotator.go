@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -50,14 +51,32 @@ func (o *output) checkName(size int64) error {
 		return err
 	}
 	defer f.Close() // read only
-	got, err := f.Size()
+	hasSize, err := readback.EndsAt(f, size)
 	if err != nil {
 		return err
 	}
-	if got != size || inodeOf(f) != o.inode {
+	if !hasSize || !o.isOpenFile(f, size) {
 		return errChanged
 	}
 	return nil
+}
+
+// isOpenFile reports whether named, which was just opened by o.name and has that size, is the open file. On some
+// mounts, one file has several inode numbers.
+func (o *output) isOpenFile(named vfs.File, size int64) bool {
+	if inodeOf(named) == o.inode {
+		return true
+	}
+	if size > o.size { // no other file has the lines that were just written
+		return readback.Equal(named, o.file, o.size, size)
+	}
+	again, err := o.fs.OpenRead(o.name)
+	if err != nil {
+		return false
+	}
+	defer again.Close() // read only
+	// If the numbers mean nothing, the check after the write finds a rotation.
+	return inodeOf(again) != inodeOf(named)
 }
 
 // checkWrite returns errChanged if the file was rotated while it was written up to end, and takes the lines
@@ -79,8 +98,8 @@ func (o *output) checkWrite(end int64) error {
 			return err
 		}
 	}
-	size, err := o.file.Size()
-	if err != nil || size != end { // it is truncated, or has the lines of another process
+	hasSize, err := readback.EndsAt(o.file, end)
+	if !hasSize { // it is truncated, or has the lines of another process
 		return errors.Join(errChanged, err)
 	}
 	return errors.Join(errChanged, o.file.Truncate(keep), o.file.SyncData())

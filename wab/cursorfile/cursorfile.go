@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/internal/storage/lineage"
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -214,7 +215,7 @@ func (c *File) Save(st State) error {
 	if err := c.saveSlot(st); err != nil {
 		return err
 	}
-	if err := segfile.HasName(c.file); err != nil { // deleted: the next save recreates it
+	if err := c.checkName(); err != nil { // deleted: the next save recreates it
 		err = fmt.Errorf("wab: save cursor: %w", errors.Join(err, c.file.Close()))
 		c.file = nil
 		return err
@@ -223,6 +224,16 @@ func (c *File) Save(st State) error {
 		return c.saveSlot(st)
 	}
 	return nil
+}
+
+// checkName returns nil if a restart would find the slot that was just written, whose fields have a new generation.
+func (c *File) checkName() error {
+	err := segfile.HasName(c.file)
+	slot := int64(c.generation%2) * slotBytes
+	if err != nil && readback.Through(c.fsys, c.Name, c.file, slot, slot+fixedBytes) {
+		return nil
+	}
+	return err
 }
 
 // Draft is like Save without the sync: st survives a crash of the process, and a power failure may take the

@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -16,6 +17,7 @@ func (s *Scanner) Examine(f *Segment) (hasData bool, err error) {
 		return false, fmt.Errorf("wab: open %s: %w", f.Path, err)
 	}
 	defer file.Close() // read only
+	f.Size = readback.Size(file, f.Size)
 	x, err := segfile.Measure(file, f.Name, s.Shard, f.Size, f.Partial, s.Codec)
 	if err != nil {
 		return false, fmt.Errorf("wab: read %s: %w", f.Path, err)

@@ -8,6 +8,7 @@ import (
 	"path"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -82,6 +83,7 @@ func Open(fsys vfs.FS, info Info) (Info, error) {
 		return info, fmt.Errorf("wab: open %s: %w", info.Name, err)
 	}
 	defer f.Close() // read only
+	info.Bytes = readback.Size(f, info.Bytes)
 	return info, info.read(f)
 }
 
@@ -137,7 +139,7 @@ func Walk(fsys vfs.FS, info Info, found func(r *record.Record, d *Damage) error)
 	}
 	defer f.Close()                        // read only
 	if size, err := f.Size(); err == nil { // sealing may have truncated it
-		info.Bytes = min(info.Bytes, size)
+		info.Bytes = min(info.Bytes, readback.Size(f, size))
 	}
 	w := Window{
 		File: f, Scanner: segment.NewScanner(info.header.Nonce, segment.HeaderBytes, 1, info.Bytes),

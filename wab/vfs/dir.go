@@ -136,8 +136,8 @@ func (d *Dir) Mkdir(name string) error {
 	return nil
 }
 
-// Rename implements FS. Across directories, or if the file system has no non-replacing rename, it
-// links the new name and unlinks the old one. A crash or error in between leaves both names.
+// Rename implements FS. Across directories, it links the new name and unlinks the old one. A crash or
+// error in between leaves both names. Without links, it depends on the file system's own rename.
 func (d *Dir) Rename(oldname, newname string) error {
 	if err := d.rename(oldname, newname); err != nil {
 		return fmt.Errorf("vfs: %w", &os.LinkError{Op: "rename", Old: oldname, New: newname, Err: cause(err)})
@@ -581,15 +581,34 @@ func lockFile(f *os.File) error {
 }
 
 // linkThenUnlink moves a file without replacing, in two steps, and calls between after the first.
+// If it cannot link, it renames. A copy would not do: the file may be unreadable, or the disk full.
 func linkThenUnlink(olddir int, oldname string, newdir int, newname string, between func() error) error {
 	err := retryEINTR(func() error { return unix.Linkat(olddir, oldname, newdir, newname, 0) })
-	if err == nil {
-		err = between()
+	if err != nil { // mounts without links answer EPERM, ENOSYS, EXDEV or even EIO
+		if err := checkThenRename(olddir, oldname, newdir, newname); err != nil {
+			return err
+		}
+		return between()
 	}
-	if err != nil {
+	if err := between(); err != nil {
 		return err
 	}
 	return retryEINTR(func() error { return unix.Unlinkat(olddir, oldname, 0) })
+}
+
+// checkThenRename renames without replacing, where the file system has no flag for that. The caller's
+// lock keeps the name free between the two steps. A link and an unlink would need no lock, but FUSE
+// then takes a descriptor of the old name for one of a deleted file.
+func checkThenRename(olddir int, oldname string, newdir int, newname string) error {
+	var st unix.Stat_t
+	err := retryEINTR(func() error { return unix.Fstatat(newdir, newname, &st, unix.AT_SYMLINK_NOFOLLOW) })
+	if err == nil {
+		return unix.EEXIST
+	}
+	if err != unix.ENOENT {
+		return err
+	}
+	return retryEINTR(func() error { return unix.Renameat(olddir, oldname, newdir, newname) })
 }
 
 // extend makes the file at least size bytes long.

@@ -14,6 +14,16 @@ import (
 )
 
 func TestLinkThenUnlink(t *testing.T) {
+	testMove(t, func(dir int, oldname, newname string) error {
+		return linkThenUnlink(dir, oldname, dir, newname, func() error { return unix.Fsync(dir) })
+	})
+}
+
+func TestCheckThenRename(t *testing.T) {
+	testMove(t, func(dir int, oldname, newname string) error { return checkThenRename(dir, oldname, dir, newname) })
+}
+
+func testMove(t *testing.T, moveIn func(dir int, oldname, newname string) error) {
 	dir := t.TempDir()
 	for _, name := range []string{"a", "b"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600); err != nil {
@@ -26,7 +36,7 @@ func TestLinkThenUnlink(t *testing.T) {
 	}
 	defer f.Close()
 	move := func(oldname, newname string) error {
-		return onFDs(f, f, func(a, b int) error { return linkThenUnlink(a, oldname, b, newname, f.Sync) })
+		return onFD(f, func(fd int) error { return moveIn(fd, oldname, newname) })
 	}
 	if err := move("a", "b"); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("over a file: got %v, want %v", err, fs.ErrExist)

@@ -38,7 +38,7 @@ func renameNoReplace(olddir int, oldname string, newdir int, newname string) err
 		return unix.RenameatxNp(olddir, oldname, newdir, newname, unix.RENAME_EXCL)
 	})
 	if err == unix.EINVAL || err == unix.ENOTSUP || err == unix.EOPNOTSUPP {
-		return linkThenUnlink(olddir, oldname, newdir, newname, func() error { return nil })
+		return checkThenRename(olddir, oldname, newdir, newname)
 	}
 	return err
 }

@@ -33,7 +33,7 @@ func renameNoReplace(olddir int, oldname string, newdir int, newname string) err
 	})
 	// EINVAL means that the file system lacks the flag, ENOSYS that the kernel lacks the call.
 	if err == unix.EINVAL || err == unix.ENOSYS || err == unix.EOPNOTSUPP {
-		return linkThenUnlink(olddir, oldname, newdir, newname, func() error { return nil })
+		return checkThenRename(olddir, oldname, newdir, newname)
 	}
 	return err
 }

@@ -35,7 +35,8 @@ type FS interface {
 	Mkdir(name string) error
 	// Rename moves a file. It fails with fs.ErrExist rather than replace newname. It is durable
 	// only after SyncDir of each directory involved. Across directories, the new name is synced
-	// before the old one is removed, so a crash never leaves the file without a name.
+	// before the old one is removed, so a crash never leaves the file without a name. That needs
+	// a file system with links or with an atomic rename.
 	Rename(oldname, newname string) error
 	// Remove removes a file or an empty directory. It is durable only after SyncDir.
 	Remove(name string) error

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -97,7 +98,7 @@ func (s *Store) read(name string) error {
 	if err != nil {
 		return segfile.ReadFailed(err)
 	}
-	b := make([]byte, size)
+	b := make([]byte, readback.Size(file, size))
 	if _, err := segfile.ReadFull(file, b, 0, false); err != nil {
 		return err
 	}
