@@ -1,97 +1,135 @@
 package httpsource
 
 import (
-	"crypto/tls"
-	"net"
-	"net/http"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
 
-// minIdle is how long a connection must have had no request before it may be closed for a new one. Otherwise, an
-// overloaded source would break the connections of busy senders between two requests, instead of answering 503.
-const minIdle = 500 * time.Millisecond
+const (
+	// minIdle is how long a connection must have had no request before it may be closed for a new one. Otherwise, an
+	// overloaded source would break the connections of busy senders between two requests, instead of answering 503.
+	minIdle = 500 * time.Millisecond
+	// maxLingering limits the evicted HTTP/2 connections that are still open. net/http closes one a second after its
+	// GOAWAY, unless the client does so earlier.
+	maxLingering = 32
+	// minLinger is the time that an evicted connection has to send GOAWAY before it may be closed for another.
+	minLinger = 50 * time.Millisecond
+)
 
-// idleConns tracks the connections that have no request in progress. Closing one of them loses no ack.
-type idleConns struct {
-	mu       sync.Mutex
-	stopping bool
-	all      map[net.Conn]idleConn
-	lastFull time.Time // when closeOldest last failed
+// connections holds a source's open connections, and evicts idle ones. Closing one of those loses no ack.
+type connections struct {
+	mu        sync.Mutex
+	counted   map[*connection]bool // those that count against the limit
+	lingering []evicted            // oldest first
+	lastFull  time.Time            // when takeOldest last failed
+	stopped   bool
+	open      sync.WaitGroup
 }
 
-type idleConn struct {
-	since time.Time
-	isNew bool // it has sent no request yet
+type evicted struct {
+	conn *connection
+	at   time.Time
 }
 
-// connState is the http.Server.ConnState hook.
-func (c *idleConns) connState(conn net.Conn, to http.ConnState) {
-	if secured, ok := conn.(*tls.Conn); ok { // its Close writes, and so may block
-		conn = secured.NetConn()
+// add reports whether there is room for c. If so, closing c removes it.
+func (all *connections) add(c *connection, limit int) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.stopped || len(all.counted) >= limit {
+		return false
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case to == http.StateNew && c.stopping:
-		conn.Close()
-	case to == http.StateNew || to == http.StateIdle:
-		if c.all == nil {
-			c.all = map[net.Conn]idleConn{}
-		}
-		c.all[conn] = idleConn{since: time.Now(), isNew: to == http.StateNew}
-	default:
-		delete(c.all, conn)
+	if all.counted == nil {
+		all.counted = map[*connection]bool{}
 	}
+	c.since = time.Now()
+	c.onClose = all.remove
+	all.counted[c] = true
+	all.open.Add(1)
+	return true
 }
 
-// closeNew closes the connections that have sent no request, because http.Server.Shutdown would wait for them.
-func (c *idleConns) closeNew() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.stopping = true
-	for conn, idle := range c.all {
-		if idle.isNew {
-			conn.Close()
-		}
-	}
+func (all *connections) remove(c *connection) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	delete(all.counted, c)
+	all.lingering = slices.DeleteFunc(all.lingering, func(e evicted) bool { return e.conn == c })
+	all.open.Done()
 }
 
-// makeRoom closes the connection that has been idle longest, if any. It waits up to minIdle for one to qualify,
+func (all *connections) count() int {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return len(all.counted)
+}
+
+// stop refuses further connections, and returns those that are open.
+func (all *connections) stop() []*connection {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.stopped = true
+	open := slices.Collect(maps.Keys(all.counted))
+	for _, e := range all.lingering {
+		open = append(open, e.conn)
+	}
+	return open
+}
+
+// makeRoom evicts the connection that has been idle longest, if any. It waits up to minIdle for one to qualify,
 // because some senders never retry a 503.
-func (c *idleConns) makeRoom() {
-	time.Sleep(c.timeToWait())
-	c.closeOldest()
+func (all *connections) makeRoom() {
+	time.Sleep(all.timeToWait())
+	c := all.takeOldest()
+	if c == nil || !c.evict() {
+		return
+	}
+	if oldest, tooMany := all.excessLingering(); tooMany {
+		time.Sleep(minLinger - time.Since(oldest.at))
+		oldest.conn.Close()
+	}
 }
 
-func (c *idleConns) timeToWait() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	conn, since := c.oldestLocked()
-	isOverloaded := time.Since(c.lastFull) < minIdle // a wait for each connection would only build a queue
-	if conn == nil || isOverloaded {
+func (all *connections) timeToWait() time.Duration {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	c, since := all.oldestLocked()
+	isOverloaded := time.Since(all.lastFull) < minIdle // a wait for each connection would only build a queue
+	if c == nil || isOverloaded {
 		return 0
 	}
 	return minIdle - time.Since(since)
 }
 
-func (c *idleConns) closeOldest() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	conn, since := c.oldestLocked()
-	if conn == nil || time.Since(since) < minIdle {
-		c.lastFull = time.Now()
-		return
+// takeOldest frees the place of the connection that has been idle longest. It returns nil if none qualifies.
+func (all *connections) takeOldest() *connection {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	c, since := all.oldestLocked()
+	if c == nil || time.Since(since) < minIdle {
+		all.lastFull = time.Now()
+		return nil
 	}
-	delete(c.all, conn)
-	conn.Close()
+	delete(all.counted, c)
+	all.lingering = append(all.lingering, evicted{c, time.Now()})
+	return c
 }
 
-func (c *idleConns) oldestLocked() (oldest net.Conn, since time.Time) {
-	for conn, idle := range c.all {
-		if oldest == nil || idle.since.Before(since) {
-			oldest, since = conn, idle.since
+func (all *connections) oldestLocked() (oldest *connection, oldestSince time.Time) {
+	for c := range all.counted {
+		since, isIdle := c.idleSince()
+		if isIdle && (oldest == nil || since.Before(oldestSince)) {
+			oldest, oldestSince = c, since
 		}
 	}
-	return oldest, since
+	return oldest, oldestSince
+}
+
+func (all *connections) excessLingering() (oldest evicted, tooMany bool) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if len(all.lingering) <= maxLingering {
+		return evicted{}, false
+	}
+	return all.lingering[0], true
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -56,25 +57,67 @@ func TestIdleConnectionsDoNotLockOutANewSender(t *testing.T) {
 
 func TestABusySenderKeepsItsConnectionBetweenRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var idle idleConns
-		conn, _ := net.Pipe()
+		var all connections
+		conn := addIdle(t, &all, 1)
 		want := func(wait time.Duration, isClosed bool) {
 			t.Helper()
 			began := time.Now()
-			idle.makeRoom()
+			all.makeRoom()
 			err := conn.SetDeadline(time.Time{})
 			if time.Since(began) != wait || (err != nil) != isClosed {
 				t.Fatalf("%v after %v, want closed = %v after %v", err, time.Since(began), isClosed, wait)
 			}
 		}
-		idle.connState(conn, http.StateIdle)
 		time.AfterFunc(minIdle/2, func() {
-			idle.connState(conn, http.StateActive)
-			idle.connState(conn, http.StateIdle)
+			conn.noteState(conn, http.StateActive)
+			conn.noteState(conn, http.StateIdle)
 		})
 		want(minIdle, false)
 		want(0, false) // the connections behind a refused one do not wait in turn
 		<-time.After(minIdle / 2)
 		want(0, true)
+	})
+}
+
+// addIdle adds a connection that has had one request of that version of HTTP, and whose peer does nothing.
+func addIdle(t *testing.T, all *connections, version int) *connection {
+	near, _ := net.Pipe()
+	conn := &connection{Conn: near, server: new(http.Server)}
+	if !all.add(conn, math.MaxInt) {
+		t.Fatal("there is no room")
+	}
+	conn.noteState(conn, http.StateActive)
+	conn.noteRequest(&http.Request{ProtoMajor: version})
+	conn.noteState(conn, http.StateIdle)
+	return conn
+}
+
+func TestAFrameOfHTTP2OnlyDelaysTheEviction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all connections
+		conn := addIdle(t, &all, 2)
+		<-time.After(time.Minute)
+		conn.noteRead(1)
+		began := time.Now()
+		all.makeRoom()
+		if waited := time.Since(began); waited != minIdle || all.count() != 0 {
+			t.Errorf("%d connections after %v, want none after %v", all.count(), waited, minIdle)
+		}
+	})
+}
+
+func TestEvictedConnectionsThatStayOpenAreLimited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var all connections
+		for range 2 * maxLingering {
+			addIdle(t, &all, 2)
+		}
+		began := time.Now()
+		for all.count() > 0 {
+			all.makeRoom()
+		}
+		if open, took := len(all.stop()), time.Since(began); open != maxLingering || took != minIdle+minLinger {
+			t.Errorf("%d are open after %v, want %d after %v", open, took, maxLingering, minIdle+minLinger)
+		}
 	})
 }

@@ -3,7 +3,6 @@ package httpsource
 import (
 	"context"
 	"crypto/sha256"
-	"crypto/tls"
 	"fmt"
 	"io"
 	"maps"
@@ -115,12 +114,6 @@ type localUserKey struct{}
 
 // withLocalUser is the http.Server.ConnContext hook.
 func withLocalUser(ctx context.Context, conn net.Conn) context.Context {
-	if secured, ok := conn.(*tls.Conn); ok {
-		conn = secured.NetConn()
-	}
-	if counted, ok := conn.(*countedConn); ok {
-		conn = counted.Conn
-	}
 	local, ok := conn.(*net.UnixConn)
 	if !ok {
 		return ctx

@@ -16,17 +16,12 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"net"
-	"net/http"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
@@ -54,11 +49,10 @@ type Source struct {
 	verifier *verifier // nil unless requests must be signed
 
 	listeners []net.Listener
-	server    *http.Server
 	// stopping is canceled when the source stops reading from clients.
 	stopping context.Context
 	stop     context.CancelFunc
-	idle     idleConns
+	conns    connections
 
 	memory budget
 	count  counters
@@ -98,26 +92,10 @@ func open(s *Source, addresses ...string) (*Source, error) {
 	}
 	s.memory.limit = int64(o.MemoryBytes)
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.server = &http.Server{
-		Handler: http.HandlerFunc(s.serve), ReadTimeout: o.Timeout, WriteTimeout: 2 * o.Timeout,
-		IdleTimeout: idleTimeout, MaxHeaderBytes: 2 * storedhttp.MaxHeadBytes,
-		ConnState: s.idle.connState, ErrorLog: log.New(handshakeErrors{s}, "", 0), Protocols: new(http.Protocols),
-		ConnContext: withLocalUser,
-		HTTP2: &http.HTTP2Config{
-			MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: receiveWindowBytes,
-			MaxReadFrameSize: firstBodyBytes,
-		},
-	}
-	s.server.Protocols.SetHTTP1(true)
-	s.server.Protocols.SetHTTP2(true)
-	s.server.Protocols.SetUnencryptedHTTP2(true)
 	for _, address := range addresses {
 		l, err := listen(o, address)
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("%s.listen: %w", s.section, err), s.Close())
-		}
-		if l = (&limitListener{l, s}); o.CertFile != "" {
-			l = tls.NewListener(l, &tls.Config{GetConfigForClient: s.tlsConfig})
 		}
 		s.listeners = append(s.listeners, l)
 	}
@@ -143,90 +121,50 @@ func (s *Source) Addr() net.Addr { return s.listeners[0].Addr() }
 
 // Run implements sources.Source.
 func (s *Source) Run(ctx context.Context) error {
-	ended := make(chan struct{})
+	stopped := make(chan struct{})
 	defer context.AfterFunc(ctx, func() {
-		defer close(ended)
+		defer close(stopped)
 		s.stop()
-		s.idle.closeNew()
-		_ = s.server.Shutdown(context.Background()) // fails only if the listener is already closed
+		for _, c := range s.conns.stop() {
+			c.shutDown()
+		}
+		_ = s.closeListeners() // nothing is pending on a listener
 	})()
-	served := make(chan error, len(s.listeners))
+	accepted := make(chan error, len(s.listeners))
 	for _, l := range s.listeners {
-		go func() { served <- s.server.Serve(l) }()
+		go func() { accepted <- s.accept(l) }()
 	}
 	for range s.listeners {
-		if err := <-served; !errors.Is(err, http.ErrServerClosed) {
-			return fmt.Errorf("%s: %w", s.section, err)
+		if err := <-accepted; err != nil {
+			return err
 		}
 	}
 	if ctx.Err() != nil {
-		<-ended
+		<-stopped
 	}
+	s.conns.open.Wait()
 	return nil
 }
 
 // Close implements sources.Source.
 func (s *Source) Close() error {
 	s.stop()
-	errs := []error{s.server.Close()}
+	for _, c := range s.conns.stop() {
+		c.Close()
+	}
+	return s.closeListeners()
+}
+
+func (s *Source) closeListeners() error {
+	var errs []error
 	for _, l := range s.listeners {
 		errs = append(errs, l.Close())
 	}
 	return errors.Join(slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, net.ErrClosed) })...)
 }
 
-// limitListener responds with 503 to a connection over the limit, unless it can replace an idle one.
-type limitListener struct {
-	net.Listener
-	source *Source
-}
-
-const busyResponse = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 1\r\nConnection: close\r\nContent-Length: " +
-	"0\r\n\r\n"
-
-func (l *limitListener) Accept() (net.Conn, error) {
-	s := l.source
-	for {
-		conn, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		if s.count.open.Load() >= int64(s.set.MaxConnections) {
-			s.idle.makeRoom()
-		}
-		if s.count.open.Add(1) <= int64(s.set.MaxConnections) {
-			return &countedConn{Conn: conn, open: &s.count.open}, nil
-		}
-		s.count.open.Add(-1)
-		s.count.busy.Add(1)
-		s.report(Refusal{
-			Status: http.StatusServiceUnavailable, Peer: conn.RemoteAddr().String(),
-			Reason: fmt.Sprintf("all %d connections of %s.max_connections are open", s.set.MaxConnections, s.section),
-		})
-		speaksHTTP1 := s.section != otlpSection // a gRPC client would blame the protocol, and not the load
-		// The socket buffer of a new connection is empty, so this does not block.
-		if speaksHTTP1 && conn.SetWriteDeadline(time.Now().Add(100*time.Millisecond)) == nil {
-			_, _ = io.WriteString(conn, busyResponse) // best effort
-		}
-		conn.Close()
-	}
-}
-
-// countedConn decrements open when it is closed.
-type countedConn struct {
-	net.Conn
-	once sync.Once
-	open *atomic.Int64
-}
-
-func (c *countedConn) Close() error {
-	c.once.Do(func() { c.open.Add(-1) })
-	return c.Conn.Close()
-}
-
 // counters back Stats.
 type counters struct {
-	open                                   atomic.Int64
 	stored, records, refused, failed, busy atomic.Uint64
 	deduplicated                           atomic.Uint64
 }
@@ -252,7 +190,7 @@ type Stats struct {
 func (s *Source) Stats() Stats {
 	c := &s.count
 	return Stats{
-		Open: c.open.Load(), Stored: c.stored.Load(), Records: c.records.Load(), Refused: c.refused.Load(),
+		Open: int64(s.conns.count()), Stored: c.stored.Load(), Records: c.records.Load(), Refused: c.refused.Load(),
 		Failed: c.failed.Load(), Busy: c.busy.Load(), MemoryBytes: s.memory.used.Load(),
 		Deduplicated: c.deduplicated.Load(),
 	}

@@ -1,0 +1,188 @@
+package httpsource
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// phase says what a connection is doing.
+//
+//	unused, idle  → receiving  a byte arrives, unless the connection is known to use HTTP/2
+//	receiving     → unused     the TLS handshake has ended
+//	any           → active     net/http has read a whole header, or the preface of HTTP/2
+//	active        → idle       the last response is written
+//
+// net/http has no state for receiving. Options.Timeout and idleTimeout limit that phase.
+type phase int
+
+const (
+	unused phase = iota
+	receiving
+	active
+	idle
+)
+
+// connection is an accepted connection. Each has its own http.Server, because net/http sends GOAWAY only to all
+// connections of a server at once.
+type connection struct {
+	net.Conn
+	server   *http.Server
+	onClose  func(*connection)
+	isClosed sync.Once
+
+	mu      sync.Mutex
+	phase   phase
+	since   time.Time // when it became unused or idle, or last received an HTTP/2 frame
+	wasUsed bool      // it has been active
+	isHTTP1 bool      // it has sent a request of HTTP/1
+}
+
+// serve starts serving c, and returns after the TLS handshake. secure is nil for no TLS.
+func (c *connection) serve(secure *tls.Config) {
+	var conn net.Conn = c
+	if secure != nil {
+		conn = c.handshake(secure)
+	}
+	l := &singleListener{conn: conn, addr: c.LocalAddr()}
+	_ = c.server.Serve(l) // returns at the second Accept, and leaves the connection open
+	if l.conn != nil {    // the server was shut down before the first
+		c.Close()
+	}
+}
+
+// handshake returns the connection for net/http, which also reports a failed handshake.
+func (c *connection) handshake(secure *tls.Config) net.Conn {
+	conn := tls.Server(c, secure)
+	_ = c.SetDeadline(time.Now().Add(c.server.ReadTimeout)) // fails only if c is closed
+	if conn.Handshake() != nil {
+		return conn
+	}
+	_ = c.SetDeadline(time.Time{})
+	c.mu.Lock()
+	c.phase = unused
+	c.since = time.Now()
+	c.mu.Unlock()
+	if conn.ConnectionState().NegotiatedProtocol == "h2" {
+		return conn // net/http needs this very type
+	}
+	return decrypted{conn, c}
+}
+
+// decrypted reports the bytes that TLS had buffered, such as those that came with the end of the handshake.
+type decrypted struct {
+	*tls.Conn
+	raw *connection
+}
+
+func (d decrypted) Read(p []byte) (int, error) {
+	n, err := d.Conn.Read(p)
+	d.raw.noteRead(n)
+	return n, err
+}
+
+func (c *connection) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.noteRead(n)
+	return n, err
+}
+
+func (c *connection) noteRead(n int) {
+	if n == 0 {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.phase == active:
+	case c.isHTTP2Locked(): // the bytes may be a PING, which no request follows
+		c.since = time.Now()
+	default:
+		c.phase = receiving
+	}
+}
+
+// noteState is the http.Server.ConnState hook.
+func (c *connection) noteState(_ net.Conn, to http.ConnState) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch to {
+	case http.StateActive:
+		c.phase = active
+		c.wasUsed = true
+	case http.StateIdle:
+		c.phase = idle
+		c.since = time.Now()
+	}
+}
+
+func (c *connection) noteRequest(r *http.Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isHTTP1 = r.ProtoMajor == 1
+}
+
+// isHTTP2Locked is valid unless c is active. Only the preface of HTTP/2 makes a connection active without a request.
+func (c *connection) isHTTP2Locked() bool { return c.wasUsed && !c.isHTTP1 }
+
+// idleSince returns false if a request is in progress.
+func (c *connection) idleSince() (since time.Time, isIdle bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.since, c.phase == unused || c.phase == idle
+}
+
+// evict ends an idle connection. It reports whether c stays open for now, to send GOAWAY.
+func (c *connection) evict() (lingers bool) {
+	c.mu.Lock()
+	lingers = c.isHTTP2Locked()
+	c.mu.Unlock()
+	if lingers {
+		c.shutDown()
+	} else {
+		c.Close()
+	}
+	return lingers
+}
+
+// shutDown closes c after the responses to its current requests. It does not wait.
+func (c *connection) shutDown() {
+	c.mu.Lock()
+	wasUsed := c.wasUsed
+	c.mu.Unlock()
+	if !wasUsed { // net/http would wait for its first request
+		c.Close()
+		return
+	}
+	expired, cancel := context.WithCancel(context.Background())
+	cancel()
+	go func() { _ = c.server.Shutdown(expired) }() // closing TLS writes, and so may block
+}
+
+// Close closes the socket at once.
+func (c *connection) Close() error {
+	err := c.Conn.Close()
+	c.isClosed.Do(func() { c.onClose(c) })
+	return err
+}
+
+// singleListener hands one connection to an http.Server.
+type singleListener struct {
+	conn net.Conn // nil once it is accepted
+	addr net.Addr
+}
+
+func (l *singleListener) Accept() (net.Conn, error) {
+	conn := l.conn
+	l.conn = nil
+	if conn == nil {
+		return nil, net.ErrClosed
+	}
+	return conn, nil
+}
+
+func (l *singleListener) Close() error   { return nil }
+func (l *singleListener) Addr() net.Addr { return l.addr }
