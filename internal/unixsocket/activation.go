@@ -9,6 +9,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-agent/weir/internal/tcplisten"
 )
 
 const (
@@ -37,7 +39,7 @@ func ListenTCP(address string) (net.Listener, error) {
 	if l != nil || err != nil {
 		return l, err
 	}
-	return net.Listen("tcp", address)
+	return tcplisten.Listen(address)
 }
 
 // Activated reports whether the service manager passed this process a socket for path.

@@ -31,6 +31,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/tcplisten"
 )
 
 // Server serves producer connections; *ingest.Server implements it.
@@ -72,7 +73,7 @@ func New(opts Options, server Server, refused func(peer string, err error)) (*So
 		return nil, err
 	}
 	var err error
-	if s.l, err = net.Listen("tcp", opts.Listen); err != nil {
+	if s.l, err = tcplisten.Listen(opts.Listen); err != nil {
 		return nil, fmt.Errorf("listener.tls.listen: %w", err)
 	}
 	return s, nil

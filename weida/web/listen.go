@@ -17,6 +17,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/weir-agent/weir/internal/tcplisten"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
@@ -108,7 +109,7 @@ func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.S
 	}
 	// A browser would ask its user for a certificate, and many proxies speak only TLS 1.2.
 	outer.ClientAuth, outer.MinVersion = tls.NoClientCert, tls.VersionTLS12
-	if s.tcp, err = net.Listen("tcp", addr); err != nil {
+	if s.tcp, err = tcplisten.Listen(addr); err != nil {
 		return nil, err
 	}
 	if o.WebTransport {

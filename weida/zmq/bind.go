@@ -32,6 +32,7 @@ func (s *socket) bind(endpoint string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	raiseBacklog(l)
 	local.address = l.Addr().String()
 	log := s.options.Logger.With("socket", s.kind, "endpoint", local.String())
 

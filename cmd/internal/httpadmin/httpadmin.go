@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/tcplisten"
 	"github.com/weir-agent/weir/internal/unixsocket"
 )
 
@@ -92,7 +93,7 @@ func New(o Settings, handler func(local bool) http.Handler, log *slog.Logger) (*
 	s.public.WriteTimeout = responseTimeout
 	var err error
 	if o.Listen != "" {
-		s.tcp, err = net.Listen("tcp", o.Listen)
+		s.tcp, err = tcplisten.Listen(o.Listen)
 		if errors.Is(err, syscall.EADDRINUSE) { // probably another daemon on this machine; not fatal
 			log.Warn("the status page is disabled because its address is in use: choose another with --admin",
 				"address", o.Listen)

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/tcplisten"
 	"github.com/weir-agent/weir/weida/connector"
 )
 
@@ -143,7 +144,7 @@ func (o *Options) serve(ctx context.Context, talk func(context.Context, Codec) e
 		}
 		return err
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", o.Address)
+	l, err := tcplisten.ListenContext(ctx, o.Address)
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/internal/replication"
+	"github.com/weir-agent/weir/internal/tcplisten"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -126,6 +127,8 @@ func Start(o *Options) (*Engine, error) {
 		return nil, errors.Join(fmt.Errorf(
 			"cluster.listen: %s cannot be used; see the log for the reason", o.Listen), e.Close())
 	}
+	tcplisten.RaiseBacklogAt(s.ClusterAddr())
+	tcplisten.RaiseBacklogAt(s.Addr())
 	if e.app, err = connect(s, "app", password); err == nil {
 		e.sys, err = connect(s, "sys", password)
 	}

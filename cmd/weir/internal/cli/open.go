@@ -6,7 +6,6 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/httputil"
 	"os/exec"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/internal/tcplisten"
 )
 
 func newOpen(s streams) *cobra.Command {
@@ -40,7 +40,7 @@ func newOpen(s streams) *cobra.Command {
 func serveOwnerPage(ctx context.Context, s streams, c *adminClient, listen string, browse bool) error {
 	ctx, stop := command.UntilSignal(ctx)
 	defer stop()
-	l, err := net.Listen("tcp", listen)
+	l, err := tcplisten.Listen(listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}

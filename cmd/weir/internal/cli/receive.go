@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/signal"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/receive"
 	"github.com/weir-agent/weir/internal/storage/userdir"
+	"github.com/weir-agent/weir/internal/tcplisten"
 )
 
 const receiveShutdownTimeout = 5 * time.Second
@@ -48,7 +48,7 @@ func runReceive(ctx context.Context, s streams, listen, out string) error {
 	if err != nil {
 		return err
 	}
-	l, err := net.Listen("tcp", listen)
+	l, err := tcplisten.Listen(listen)
 	if err != nil {
 		return errors.Join(fmt.Errorf("--listen: %w", err), r.Close())
 	}
