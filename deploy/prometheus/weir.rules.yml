@@ -5,6 +5,14 @@
 groups:
   - name: weir
     rules:
+      # One evaluation without a condition would start an alert's "for" period again. So the alerts read this series,
+      # which keeps the last value for up to 5 minutes while scrapes fail. If weir keeps restarting, it also keeps the
+      # value for 2 minutes after each start, in which weir detects the condition again.
+      - record: weir:condition
+        expr: >-
+          weir_condition > 0
+          or (weir:condition and max_over_time(weir_condition[5m]) > 0 and on (job, instance) (
+            up == 0 or (changes(weir_start_time_seconds[1h]) > 1 and time() - weir_start_time_seconds < 120)))
       - alert: WeirDown
         expr: up{job="weir"} == 0
         for: 2m
@@ -14,8 +22,17 @@ groups:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#weir-is-down
           summary: "weir on {{ $labels.instance }} is not responding"
           description: "Producers may not be getting acks. Check systemctl status weir and journalctl -u weir."
+      - alert: WeirRestarts
+        expr: changes(weir_start_time_seconds[1h]) > 2
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#weir-keeps-restarting
+          summary: "weir on {{ $labels.instance }} has restarted {{ $value }} times within an hour"
+          description: "Producers get no acks during a restart. Check journalctl -u weir, and the memory limit."
       - alert: WeirRefusesPushes
-        expr: max without (condition) (weir_condition{condition=~"disk_full|log_full|backlog_full|cannot_append"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"disk_full|log_full|backlog_full|cannot_append"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -42,7 +59,7 @@ groups:
           summary: "the hub on {{ $labels.instance }} refuses edges, or several edges share a key"
           description: "Refused edges keep their records until their buffers are full. Run weir status for the addresses."
       - alert: WeirCertificateExpires
-        expr: max without (condition) (weir_condition{condition="certificate_expiring"}) > 0
+        expr: max without (condition) (weir:condition{condition="certificate_expiring"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -51,7 +68,7 @@ groups:
           summary: "a certificate that weir on {{ $labels.instance }} depends on expires soon or has expired"
           description: "New connections fail after it expires. Run weir status for the certificate and the date."
       - alert: WeirSecretInvalid
-        expr: max without (condition) (weir_condition{condition="secret_invalid"}) > 0
+        expr: max without (condition) (weir:condition{condition="secret_invalid"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -78,7 +95,7 @@ groups:
           summary: "weir on {{ $labels.instance }} keeps turning some requests away"
           description: "No sink takes their path or signal, their signatures are wrong, or weir is at a limit. Run weir status for the reason."
       - alert: WeirFillsUp
-        expr: max without (condition) (weir_condition{condition=~"nearly_full|log_full"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"nearly_full|log_full"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -96,7 +113,7 @@ groups:
           summary: "the log on {{ $labels.instance }} will run out of space within a day"
           description: "Records are arriving faster than they are delivered. weir status says how much time is left."
       - alert: WeirFullWithinAnHour
-        expr: max without (condition) (weir_condition{condition="filling"}) > 1
+        expr: max without (condition) (weir:condition{condition="filling"}) > 1
         for: 5m
         labels:
           severity: critical
@@ -105,7 +122,7 @@ groups:
           summary: "the log on {{ $labels.instance }} will run out of space within an hour"
           description: "Then weir refuses pushes. Restore delivery, or give the log more space."
       - alert: WeirDiskLow
-        expr: max without (condition) (weir_condition{condition="disk_full"}) > 0
+        expr: max without (condition) (weir:condition{condition="disk_full"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -114,7 +131,7 @@ groups:
           summary: "weir's file system on {{ $labels.instance }} is full"
           description: "weir is refusing pushes but still delivering. Free some space, and it resumes automatically."
       - alert: WeirDeliveryLate
-        expr: max without (condition) (weir_condition{condition=~"delivery_failing|behind"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"delivery_failing|behind"}) > 0
         for: 10m
         labels:
           severity: warning
@@ -123,7 +140,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is failing or behind"
           description: "The endpoint is down or too slow. weir status shows the last error."
       - alert: WeirDeliveryHeld
-        expr: max without (condition) (weir_condition{condition=~"delivery_held|delivery_stopped"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"delivery_held|delivery_stopped"}) > 0
         for: 5m
         labels:
           severity: critical
@@ -132,7 +149,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is not delivering"
           description: "The endpoint rejects the credentials or address, the dead-letter store is full, or delivery has stopped. Run weir status."
       - alert: WeirPaused
-        expr: max without (condition) (weir_condition{condition="paused"}) > 0
+        expr: max without (condition) (weir:condition{condition="paused"}) > 0
         for: 30m
         labels:
           severity: warning
@@ -141,7 +158,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is paused"
           description: "Delivery was paused with weir drain pause. Run weir drain resume to continue."
       - alert: WeirParked
-        expr: max without (condition) (max_over_time(weir_condition{condition="parked"}[2m])) > 0
+        expr: max without (condition) (weir:condition{condition="parked"} or max_over_time(weir_condition{condition="parked"}[2m])) > 0
         for: 15m
         labels:
           severity: warning
@@ -150,7 +167,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has had parked records for 15 minutes"
           description: "The endpoint does not accept them, and weir keeps trying. weir deadletter list shows the reasons."
       - alert: WeirKeysStuck
-        expr: max without (condition) (weir_condition{condition="keys_stuck"}) > 0
+        expr: max without (condition) (weir:condition{condition="keys_stuck"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -159,7 +176,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has had stuck order keys for 5 minutes"
           description: "Later records of those keys wait. weir status names the keys and the reasons."
       - alert: WeirNewDeadLetters
-        expr: max without (condition) (weir_condition{condition=~"dead_letters|removed_sink_letters"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"dead_letters|removed_sink_letters"}) > 0
         for: 0m
         labels:
           severity: warning
@@ -168,7 +185,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has dead letters"
           description: "Inspect them with weir deadletter list, fix the cause, then requeue or drop them."
       - alert: WeirDeadLettersFull
-        expr: max without (condition) (weir_condition{condition="dead_letters_nearly_full"}) > 0
+        expr: max without (condition) (weir:condition{condition="dead_letters_nearly_full"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -177,7 +194,7 @@ groups:
           summary: "the dead-letter store of sink {{ $labels.sink }} on {{ $labels.instance }} is nearly full"
           description: "Once it is full, rejected records stay in the log, and soon stop their shard. Raise drain.deadletter_max_bytes and run weir reload."
       - alert: WeirExpired
-        expr: max without (condition) (weir_condition{condition="expired"}) > 0
+        expr: max without (condition) (weir:condition{condition="expired"}) > 0
         for: 0m
         labels:
           severity: warning
@@ -186,7 +203,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records that expired"
           description: "They were older than drain.max_age. Restore the endpoint. Then run weir acknowledge."
       - alert: WeirDiscarded
-        expr: max without (condition) (weir_condition{condition=~"over_limit|discarded|removed_sink_losses"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"over_limit|discarded|removed_sink_losses"}) > 0
         for: 0m
         labels:
           severity: critical
@@ -195,7 +212,7 @@ groups:
           summary: "a sink on {{ $labels.instance }} has lost records"
           description: "weir status says how many, and why. Then run weir acknowledge."
       - alert: WeirEndpointDiscards
-        expr: max without (condition) (weir_condition{condition="items_discarded"}) > 0
+        expr: max without (condition) (weir:condition{condition="items_discarded"}) > 0
         for: 0m
         labels:
           severity: warning
@@ -204,7 +221,7 @@ groups:
           summary: "the endpoint of sink {{ $labels.sink }} on {{ $labels.instance }} discarded items"
           description: "They are not sent again. Find the reasons in weir's log. Then run weir acknowledge."
       - alert: WeirKeyMissing
-        expr: max without (condition) (weir_condition{condition="key_missing"}) > 0
+        expr: max without (condition) (weir:condition{condition="key_missing"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -213,7 +230,7 @@ groups:
           summary: "records on {{ $labels.instance }} need a key that is not configured"
           description: "weir key list names it. Put it back and run weir reload."
       - alert: WeirDamage
-        expr: max without (condition) (weir_condition{condition="damage"}) > 0
+        expr: max without (condition) (weir:condition{condition="damage"}) > 0
         for: 0m
         labels:
           severity: critical
@@ -222,7 +239,7 @@ groups:
           summary: "weir on {{ $labels.instance }} found damaged bytes"
           description: "See weir quarantine list, and check the disk. Then run weir acknowledge."
       - alert: WeirRecordsLost
-        expr: max without (condition) (weir_condition{condition="records_damaged"}) > 0
+        expr: max without (condition) (weir:condition{condition="records_damaged"}) > 0
         for: 0m
         labels:
           severity: critical
@@ -231,7 +248,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has lost records to damage"
           description: "weir quarantine salvage prints what is still readable. Check the disk. Then run weir acknowledge."
       - alert: WeirRecordsUnknown
-        expr: max without (condition) (weir_condition{condition="records_unknown"}) > 0
+        expr: max without (condition) (weir:condition{condition="records_unknown"}) > 0
         for: 1m
         labels:
           severity: critical
@@ -240,7 +257,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} cannot account for some records"
           description: "They are missing from the dead-letter queue. Restore its files, or run weir acknowledge."
       - alert: WeirRestartLosesLines
-        expr: max without (condition) (weir_condition{condition="restart_loses_lines"}) > 0
+        expr: max without (condition) (weir:condition{condition="restart_loses_lines"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -249,7 +266,7 @@ groups:
           summary: "weir on {{ $labels.instance }} holds deleted files with unread lines"
           description: "Do not restart weir. Restore delivery, or raise wab.max_bytes and run weir reload."
       - alert: WeirConfigurationNotApplied
-        expr: max without (condition) (weir_condition{condition=~"reload_failed|restart_pending"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"reload_failed|restart_pending"}) > 0
         for: 15m
         labels:
           severity: warning
@@ -258,7 +275,7 @@ groups:
           summary: "weir on {{ $labels.instance }} is not running with its latest configuration"
           description: "A reload failed, or a setting needs a restart. Run weir status."
       - alert: WeirStorageFault
-        expr: max without (condition) (weir_condition{condition=~"read_failing|unreadable|log_fault"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"read_failing|unreadable|log_fault"}) > 0
         for: 5m
         labels:
           severity: critical
@@ -267,7 +284,7 @@ groups:
           summary: "weir on {{ $labels.instance }} cannot read or maintain its log"
           description: "Nothing is lost yet. Run weir status, and check the disk."
       - alert: WeirFollowedLinesLost
-        expr: max without (condition) (weir_condition{condition="followed_lines_lost"}) > 0
+        expr: max without (condition) (weir:condition{condition="followed_lines_lost"}) > 0
         for: 0m
         labels:
           severity: warning
@@ -276,7 +293,7 @@ groups:
           summary: "A followed file on {{ $labels.instance }} went away before weir had read it"
           description: "Keep more rotations, or rotate by renaming. Then run weir acknowledge."
       - alert: WeirFollowedPath
-        expr: max without (condition) (weir_condition{condition="followed_path"}) > 0
+        expr: max without (condition) (weir:condition{condition="followed_path"}) > 0
         for: 15m
         labels:
           severity: warning
@@ -285,7 +302,7 @@ groups:
           summary: "a followed path on {{ $labels.instance }} matches nothing or cannot be read"
           description: "weir status names the path."
       - alert: WeirSinkHangs
-        expr: max without (condition) (weir_condition{condition="sink_hangs"}) > 0
+        expr: max without (condition) (weir:condition{condition="sink_hangs"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -294,7 +311,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has hung calls"
           description: "The endpoint accepts connections but does not respond."
       - alert: WeirSinkFallback
-        expr: max without (condition) (weir_condition{condition="sink_fallback"}) > 0
+        expr: max without (condition) (weir:condition{condition="sink_fallback"}) > 0
         for: 30m
         labels:
           severity: warning
@@ -303,7 +320,7 @@ groups:
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} is using its fallback"
           description: "Records are delivered. weir status says why the preferred way fails."
       - alert: WeirFieldUnmatched
-        expr: max without (condition) (weir_condition{condition="field_unmatched"}) > 0
+        expr: max without (condition) (weir:condition{condition="field_unmatched"}) > 0
         for: 15m
         labels:
           severity: warning
@@ -314,8 +331,9 @@ groups:
       # It lasts until a replay reaches back for the whole period again, or for a day after the last loss.
       - alert: WeirRetentionShort
         expr: >-
-          weir_retention_reach_seconds < weir_retention_seconds
-          and (sum without (reason) (increase(weir_retained_lost_bytes_total[1d])) > 0 or weir_retention_gaps > 0)
+          last_over_time(weir_retention_reach_seconds[5m]) < last_over_time(weir_retention_seconds[5m])
+          and (sum without (reason) (increase(weir_retained_lost_bytes_total[1d])) > 0
+            or last_over_time(weir_retention_gaps[5m]) > 0)
         for: 5m
         labels:
           severity: warning
@@ -325,7 +343,11 @@ groups:
           description: "Retained records were deleted early. weir status says whether for space, or by another program."
       # These two watch the disk's record over time, which is not a state of weir.
       - alert: WeirDiskFails
-        expr: increase(weir_failures_total{step=~"write|sync"}[15m]) > 0
+        # The second part finds the failures before the first scrape after a start, which are no increase.
+        expr: >-
+          increase(weir_failures_total{step=~"write|sync"}[15m]) > 0
+          or max_over_time((weir_failures_total{step=~"write|sync"} > 0
+            and on (job, instance) time() - weir_start_time_seconds < 600)[5m:])
         for: 0m
         labels:
           severity: critical

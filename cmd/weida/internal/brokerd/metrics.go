@@ -94,6 +94,12 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 func metricsHandler(b queues, more ...prometheus.Collector) http.Handler {
 	r := prometheus.NewRegistry()
 	r.MustRegister(more...)
+	// process_start_time_seconds is missing where /proc/stat is hidden, as in our systemd unit.
+	started := prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "weida_start_time_seconds", Help: "Start time, in Unix seconds.",
+	})
+	started.SetToCurrentTime()
+	r.MustRegister(started)
 	r.MustRegister(collector{b, queueMetrics()}, collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{})
