@@ -41,6 +41,7 @@ func TestBroker(t *testing.T) {
 		"max pending":               testMaxPending, "close interrupts a dial": testCloseInterruptsDial,
 		"a large record among others": testLargeAmongOthers, "suite": testSuite,
 		"hostile payloads": testHostilePayloads, "slow link": testSlowLink, "OAuth": testOAuth,
+		"recovery": testRecovery,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, b) })
 	}
@@ -369,19 +370,14 @@ func testPartitioning(t *testing.T, b broker) {
 // Deleting the topic holds delivery, and recreating it resumes delivery.
 func testTopicRecreated(t *testing.T, b broker) {
 	b.AddTopic("recreated", 1)
-	b.AddTopic("beside", 1)
 	s := sinktest.Open(t, New, Options{Brokers: b.Address, Topic: "recreated"})
 	sinktest.DeliverAll(t, s, sinktest.Batch("first", 2))
-	first := s.current
 	b.DeleteTopic("recreated")
 	batch := sinktest.Batch("second", 2)
 	wantOutcomes(t, s.Deliver(t.Context(), batch), 2, "UNKNOWN_TOPIC", sinks.Hold)
 	b.AddTopic("recreated", 1)
 	sinktest.DeliverAll(t, s, batch)
 	sinktest.WantStored(t, b.Stored("recreated"), batch)
-	if s.current != first {
-		t.Error("a topic error replaced the shared client")
-	}
 }
 
 // A missing password file holds delivery, and a new one takes effect on the next connection.

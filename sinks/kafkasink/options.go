@@ -5,8 +5,8 @@
 //
 // All batches share one client, which retries lost connections and leader changes itself without
 // creating duplicates. When a batch's context is canceled or AckTimeout expires, the client is
-// discarded with its buffered records, so none of them is sent later. The next Deliver creates a
-// new client. The outcomes are:
+// discarded with its buffered records, so none of them is sent later. It is also discarded when a
+// topic in use is deleted or denied. The next Deliver creates a new client. The outcomes are:
 //
 //	acked by all in-sync replicas                                delivered
 //	broker down, connection lost, ack timeout, TLS or DNS error  retry

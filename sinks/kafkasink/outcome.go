@@ -59,7 +59,7 @@ func verdictOf(e *kerr.Error, keyed bool) sinks.Verdict {
 	return sinks.Hold
 }
 
-// isTopicError reports whether err concerns one topic, whose metadata should be refreshed.
+// isTopicError reports whether err concerns one topic, and not the others.
 func isTopicError(err error) bool {
 	return isAny(err, kerr.UnknownTopicOrPartition, kerr.UnknownTopicID, kerr.InconsistentTopicID,
 		kerr.InvalidTopicException, kerr.TopicAuthorizationFailed)

@@ -43,6 +43,11 @@ var (
 
 // producer is one Kafka client, with its connections, producer id and buffered records. It cannot
 // be used after abort.
+//
+// A broker acks a batch without storing it if it has seen its producer id, epoch and sequence numbers. The client never
+// repeats those for other records: it raises the epoch whenever it gives up a batch that it has sent. The exception is
+// a topic that is purged from the client, whose sequence numbers restart at 0 in the same epoch. So no topic is ever
+// purged. If the client's state for a topic is useless, the whole producer is replaced; see recoverTopic.
 type producer struct {
 	opts      *Options
 	client    *kgo.Client
@@ -51,9 +56,18 @@ type producer struct {
 	done      chan struct{} // closed once the client has stopped and dropped its buffers
 
 	mu      sync.Mutex
-	known   map[string]bool // topics known to exist; guarded by mu
-	dialErr error           // result of the latest connection attempt; guarded by mu
+	topics  map[string]topicState // guarded by mu
+	dialErr error                 // result of the latest connection attempt; guarded by mu
 }
+
+// topicState is how far a producer has got with a topic. It only increases.
+type topicState uint8
+
+const (
+	topicUnchecked topicState = iota
+	topicFound                // checkTopic has succeeded
+	topicWritten              // a record has been acked
+)
 
 var _ kgo.HookBrokerConnect = (*producer)(nil)
 
@@ -61,7 +75,7 @@ var _ kgo.HookBrokerConnect = (*producer)(nil)
 func (s *Sink) open() (*producer, error) {
 	p := &producer{
 		opts: &s.opts, conns: setup.NewConns(s.opts.ConnectTimeout), done: make(chan struct{}),
-		known: map[string]bool{},
+		topics: map[string]topicState{},
 	}
 	opts := []kgo.Opt{
 		kgo.ClientID("weir"), kgo.SeedBrokers(s.opts.seeds()...), kgo.Dialer(p.dial), kgo.WithHooks(p),
@@ -188,10 +202,7 @@ func (p *producer) rootCause(ctx context.Context, err error) error {
 // checkTopic checks that the topic exists, because the client would otherwise wait for it to
 // appear. A success is cached.
 func (p *producer) checkTopic(ctx context.Context, topic string) error {
-	p.mu.Lock()
-	known := p.known[topic]
-	p.mu.Unlock()
-	if known {
+	if p.stateOf(topic) != topicUnchecked {
 		return nil
 	}
 	one := kmsg.NewMetadataRequestTopic()
@@ -212,16 +223,52 @@ func (p *producer) checkTopic(ctx context.Context, topic string) error {
 	if len(resp.Topics[0].Partitions) == 0 {
 		return errNoPartitions
 	}
-	p.mu.Lock()
-	p.known[topic] = true
-	p.mu.Unlock()
+	p.advance(topic, topicFound)
 	return nil
 }
 
-// forget drops the topic's cached metadata and buffered records.
-func (p *producer) forget(topic string) {
+func (p *producer) stateOf(topic string) topicState {
 	p.mu.Lock()
-	delete(p.known, topic)
-	p.mu.Unlock()
-	p.client.PurgeTopicsFromProducing(topic)
+	defer p.mu.Unlock()
+	return p.topics[topic]
+}
+
+func (p *producer) advance(topic string, to topicState) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.topics[topic] = max(p.topics[topic], to)
+}
+
+// noteResults updates the topics of a batch. The topics with an error in missing were never given to the client.
+func (p *producer) noteResults(records []*kgo.Record, errs []error, missing map[string]error) {
+	written, failed := map[string]bool{}, map[string]error{}
+	for i, r := range records {
+		switch {
+		case errs[i] == nil:
+			written[r.Topic] = true
+		case isTopicError(errs[i]) && missing[r.Topic] == nil:
+			failed[r.Topic] = errs[i]
+		}
+	}
+	for topic := range written {
+		p.advance(topic, topicWritten)
+	}
+	for topic, err := range failed {
+		p.recoverTopic(topic, err)
+	}
+}
+
+// recoverTopic lets a later batch succeed after the client has failed a record with a topic error. Left alone, the
+// client would keep a denial for minutes, and never accept a topic that was created again.
+//
+// It usually aborts p, which interrupts the batches for other topics. That happens once for each change on the broker,
+// because checkTopic keeps a missing or hidden topic away from the next producer. A topic that the user may describe
+// but not write passes that check every time, so its denial only refreshes the metadata.
+func (p *producer) recoverTopic(topic string, err error) {
+	alwaysDenied := errors.Is(err, kerr.TopicAuthorizationFailed) && p.stateOf(topic) != topicWritten
+	if alwaysDenied {
+		p.client.ForceMetadataRefresh()
+		return
+	}
+	p.abort()
 }

@@ -217,7 +217,10 @@ func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer,
 	case <-a.all:
 	case <-p.done: // a closed client may never call back
 	}
-	return wait.MarkTimeouts(s.outcomes(ctx, p, records, a.take()))
+	errs := a.take()
+	out := s.outcomes(ctx, p, errs)
+	p.noteResults(records, errs, missing)
+	return wait.MarkTimeouts(out)
 }
 
 // checkTopics returns why some topics of the records cannot be used, or an error that applies to all records.
@@ -243,10 +246,10 @@ func (s *Sink) checkTopics(ctx context.Context, wait *patience.Attempt, p *produ
 	return checked, nil
 }
 
-// outcomes maps errs to outcomes. If an error calls for it, it also aborts p or resets the topic.
-func (s *Sink) outcomes(ctx context.Context, p *producer, records []*kgo.Record, errs []error) []sinks.Outcome {
+// outcomes maps errs to outcomes. If an error is fatal, it also aborts p.
+func (s *Sink) outcomes(ctx context.Context, p *producer, errs []error) []sinks.Outcome {
 	out := make([]sinks.Outcome, len(errs))
-	forget, abort := map[string]bool{}, false
+	abort := false
 	for i, err := range errs {
 		if errors.Is(err, errTooLarge) {
 			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: err.Error()}
@@ -254,19 +257,12 @@ func (s *Sink) outcomes(ctx context.Context, p *producer, records []*kgo.Record,
 		}
 		if err != nil {
 			err = p.rootCause(ctx, err)
-			if isTopicError(err) {
-				forget[records[i].Topic] = true
-			}
 			abort = abort || isFatal(err)
 		}
 		out[i] = outcomeOf(err, s.opts.Key != "")
 	}
 	if abort {
 		p.abort()
-		return out
-	}
-	for topic := range forget {
-		p.forget(topic)
 	}
 	return out
 }
