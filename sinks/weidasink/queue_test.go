@@ -19,6 +19,20 @@ import (
 // its URL and a function that stops it.
 func newQueue(t *testing.T, dir string, size int, id *weida.Identity) (*queues.Broker, string, func()) {
 	t.Helper()
+	queue := queues.QueueOptions{Path: path, Config: queues.Config{Bytes: size}}
+	b, address, stop := serveQueue(t, dir, "127.0.0.1:0", id, queue)
+	return b, queueURL(id, address), stop
+}
+
+func queueURL(id *weida.Identity, address string) string {
+	return fmt.Sprintf("weida://%v@%s%s", id.Fingerprint(), address, path)
+}
+
+// serveQueue is like newQueue for any queue and address. It returns the address that it has bound.
+func serveQueue(t *testing.T, dir, address string, id *weida.Identity, queue queues.QueueOptions) (
+	*queues.Broker, string, func(),
+) {
+	t.Helper()
 	fail := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -33,17 +47,15 @@ func newQueue(t *testing.T, dir string, size int, id *weida.Identity) (*queues.B
 	}})
 	fail(err)
 	l := rt.Listener()
-	b, err := queues.New(l, queues.Options{Queues: []queues.QueueOptions{{
-		Path:   path,
-		Config: queues.Config{Bytes: size}, Store: store,
-	}}})
+	queue.Store = store
+	b, err := queues.New(l, queues.Options{Queues: []queues.QueueOptions{queue}})
 	fail(err)
-	binding, err := l.BindQUIC("127.0.0.1:0", weida.ServerTLS{Identity: id})
+	binding, err := l.BindQUIC(address, weida.ServerTLS{Identity: id})
 	fail(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- b.Serve(ctx) }()
-	return b, fmt.Sprintf("weida://%v@%v%s", id.Fingerprint(), binding.Addr(), path), func() {
+	return b, binding.Addr().String(), func() {
 		t.Helper()
 		cancel()
 		fail(<-ended)
