@@ -48,6 +48,15 @@ func TestTheUsersOwnTable(t *testing.T) {
 			}
 		})
 	}
+	// Unlike in PostgreSQL, so the sink has nothing to warn of.
+	t.Run("a trigger sees no later row of an ordered batch", func(t *testing.T) {
+		s := open(t, "writer", table, "CREATE TABLE seen (n int, counted int)",
+			"CREATE TRIGGER r AFTER INSERT ON orders FOR EACH ROW INSERT INTO seen SELECT NEW.n, count(*) FROM orders")
+		sinktest.DeliverAll(t, s, sinktest.BatchOf(`{"n":1,"at":1790000000}`, `{"n":2,"at":1790000000}`))
+		if got, want := fmt.Sprint(server.Rows("SELECT n, counted FROM seen ORDER BY n")), "[{1 1} {2 2}]"; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	})
 	// MariaDB's json is a longtext with a check, and would take the text of a string for a document.
 	t.Run("a string in a json column", func(t *testing.T) {
 		batch := sinktest.BatchOf(`{"n":1,"at":1790000000,"tags":"{\"admin\":true}"}`, `{"n":2,"at":1790000000,"tags":"hi"}`)

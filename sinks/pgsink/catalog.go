@@ -53,6 +53,7 @@ type table struct {
 	signature   string // see columnsSignature
 	attributes  map[string]attribute
 	keys        []key
+	triggers    []string // see readTriggers; only with OrderedBatches
 }
 
 // attribute is a column of the table.

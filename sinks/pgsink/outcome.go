@@ -29,6 +29,9 @@ const (
 	noUniqueIndex         = "42P10"
 )
 
+// cardinalityViolation is a class of SQLSTATEs.
+const cardinalityViolation = "21"
+
 var errMissingField = errors.New("a record lacks a field")
 
 // connConfig reads the password and TLS files and returns the configuration for one connection.
@@ -124,10 +127,15 @@ func verdictOf(e *pgconn.PgError) sinks.Verdict {
 	switch e.Code[:min(2, len(e.Code))] {
 	case "0A", "28", "3D", "3F", "42":
 		return sinks.Hold
-	case "22", "23", "44", "54", "P0":
+	case cardinalityViolation, "22", "23", "44", "54", "P0":
 		return sinks.Reject
 	}
 	return sinks.Retry
+}
+
+func isCardinalityViolation(err error) bool {
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && strings.HasPrefix(e.Code, cardinalityViolation)
 }
 
 // lacksPartition reports whether no partition takes a row. A trigger can raise the same code, so the name of the

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -55,9 +56,15 @@ func (c *session) check(ctx context.Context, o *Options) error {
 		return nil
 	}
 	c.plan = nil
-	t, err := readTable(ctx, c.Conn, setup.QuoteTable(o.Table, `"`))
+	name := setup.QuoteTable(o.Table, `"`)
+	t, err := readTable(ctx, c.Conn, name)
 	if err != nil {
 		return err
+	}
+	if o.OrderedBatches {
+		if t.triggers, err = readTriggers(ctx, c.Conn, name); err != nil {
+			return err
+		}
 	}
 	c.plan, err = newPlan(*o, t)
 	if err == nil && len(t.attributes) > 0 {
@@ -136,15 +143,30 @@ func (c *session) awaitStandbys(ctx context.Context) error {
 }
 
 // commitRows inserts rows in one transaction, and returns how many of them were new.
+//
+// A statement trigger that upserts by key fails with a cardinality violation if it gets two rows of one key. The rows
+// are then split into a statement each. If the drain split them, it would take a commit for each and more failures.
 func (c *session) commitRows(ctx context.Context, rows []sqlsink.Row) (inserted int64, err error) {
+	inserted, err = c.commitStatements(ctx, rows, len(rows))
+	if isCardinalityViolation(err) && len(rows) > 1 {
+		return c.commitStatements(ctx, rows, 1)
+	}
+	return inserted, err
+}
+
+// commitStatements is commitRows with perStatement rows in each INSERT. It takes one round trip.
+func (c *session) commitStatements(ctx context.Context, rows []sqlsink.Row, perStatement int) (int64, error) {
+	var inserted int64
 	p := c.plan
 	b := durableBatch()
-	b.Queue(p.sql, p.arguments(rows)...).Exec(func(tag pgconn.CommandTag) error {
-		inserted = tag.RowsAffected()
-		return nil
-	})
+	for part := range slices.Chunk(rows, perStatement) {
+		b.Queue(p.sql, p.arguments(part)...).Exec(func(tag pgconn.CommandTag) error {
+			inserted += tag.RowsAffected()
+			return nil
+		})
+	}
 	b.Queue(p.guard, p.name, p.signature)
-	err = c.commit(ctx, b)
+	err := c.commit(ctx, b)
 	if isMigrated(err) {
 		return 0, sqlsink.ErrMigrated
 	}

@@ -40,6 +40,8 @@ type Sink struct {
 	// before closed is set.
 	wg sync.WaitGroup
 
+	triggers triggerWarnings
+
 	mu     sync.Mutex
 	idle   []*session // guarded by mu
 	closed bool       // guarded by mu
@@ -85,6 +87,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true, KeepsOrder: s.opts.OrderedBatches,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
+		LogTo: s.triggers.log.Store,
 	}
 }
 
@@ -146,6 +149,7 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, o
 			if err := c.check(ctx, &s.opts); err != nil {
 				return err
 			}
+			s.triggers.warn(s.opts.Table, c.plan.triggers)
 			rows := sqlsink.Rows(b, out, c.plan.rule, s.fields, c.plan.fields, "+00")
 			if len(rows) == 0 {
 				return nil

@@ -1,0 +1,106 @@
+//go:build !nopostgres
+
+package pgsink
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
+	"github.com/weir-agent/weir/sinks/sinktest"
+)
+
+func TestOrderedBatchesAndTriggers(t *testing.T) {
+	server := pgtest.Start(t, "")
+	function := func(name, body string) string {
+		return "CREATE FUNCTION " + name + "() RETURNS trigger LANGUAGE plpgsql AS " +
+			"$$ BEGIN " + body + "; RETURN NEW; END $$"
+	}
+	server.Exec("CREATE ROLE writer LOGIN PASSWORD '"+pgtest.Password+"'",
+		"CREATE TABLE seen (n bigint)", "CREATE TABLE latest (payload bytea PRIMARY KEY)",
+		function("count_rows", "INSERT INTO seen SELECT count(*) FROM weir_records"),
+		function("upsert", "INSERT INTO latest SELECT payload FROM added "+
+			"ON CONFLICT (payload) DO UPDATE SET payload = excluded.payload"),
+		function("ambiguous", "PERFORM (SELECT generate_series(1, 2))"))
+	open := func(t *testing.T, o Options, statement string) (*Sink, *strings.Builder) {
+		server.Exec("DROP TABLE IF EXISTS weir_records", "TRUNCATE seen, latest",
+			plainTable+" PARTITION BY RANGE (record_id)",
+			"CREATE TABLE part PARTITION OF weir_records DEFAULT", statement,
+			"GRANT ALL ON weir_records, seen, latest TO writer")
+		o.URL, o.PasswordFile = server.URL("writer"), pgtest.PasswordFile(t)
+		s, output := sinktest.Open(t, New, o), new(strings.Builder)
+		s.Abilities().LogTo(slog.New(slog.NewTextHandler(output, nil)))
+		return s, output
+	}
+	ordered := Options{OrderedBatches: true}
+	counting := func(when string) string { return "CREATE TRIGGER mine " + when + " EXECUTE FUNCTION count_rows()" }
+	afterRow := counting("AFTER INSERT ON weir_records FOR EACH ROW")
+
+	for name, tc := range map[string]struct {
+		statement string
+		opts      Options
+		counts    string // the rows that the trigger saw, each time it fired for a batch of three
+		warnings  int
+	}{
+		"after each row":          {afterRow, ordered, "3 3 3", 1},
+		"after the statement":     {counting("AFTER INSERT OR UPDATE ON weir_records"), ordered, "3", 1},
+		"on a partition":          {counting("AFTER INSERT ON part FOR EACH ROW"), ordered, "3 3 3", 1},
+		"before each row":         {counting("BEFORE INSERT ON weir_records FOR EACH ROW"), ordered, "0 1 2", 0},
+		"a partition's statement": {counting("AFTER INSERT ON part"), ordered, "", 0},
+		"after an update":         {counting("AFTER UPDATE ON weir_records FOR EACH ROW"), ordered, "", 0},
+		"disabled":                {afterRow + "; ALTER TABLE weir_records DISABLE TRIGGER mine", ordered, "", 0},
+		"a foreign key":           {"ALTER TABLE weir_records ADD other bytea REFERENCES latest", ordered, "", 0},
+		"without the setting":     {afterRow, Options{}, "3 3 3", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, output := open(t, tc.opts, tc.statement)
+			sinktest.DeliverAll(t, s, sinktest.Batch("first", 3))
+			var counts string
+			const query = "SELECT coalesce(string_agg(n::text, ' ' ORDER BY n), '') FROM seen"
+			if err := server.Connect().QueryRow(t.Context(), query).Scan(&counts); err != nil || counts != tc.counts {
+				t.Errorf("the trigger saw %q rows, want %q: %v", counts, tc.counts, err)
+			}
+			sinktest.DeliverAll(t, s, sinktest.Batch("second", 3))
+			if n := strings.Count(output.String(), "table=weir_records trigger=mine"); n != tc.warnings {
+				t.Errorf("%d warnings, want %d: %s", n, tc.warnings, output)
+			}
+			if tc.warnings == 0 && output.Len() > 0 {
+				t.Errorf("log output: %s", output)
+			}
+		})
+	}
+	t.Run("a cardinality violation splits the batch", func(t *testing.T) {
+		s, _ := open(t, ordered, "CREATE TRIGGER mine AFTER INSERT ON weir_records REFERENCING NEW TABLE AS added "+
+			"EXECUTE FUNCTION upsert()")
+		b := sinktest.BatchOf("one key", "another", "one key", "one key")
+		b.KeepOrder = true
+		for _, attempt := range []string{"first attempt", "resend"} {
+			if got := verdicts(s.Deliver(t.Context(), b)); got != "delivered, delivered, delivered, delivered" {
+				t.Errorf("%s: %s", attempt, got)
+			}
+		}
+		sinktest.WantOnce(t, server.Stored(), b)
+		for i, row := range server.Stored() { // a new table is read in the order of insertion
+			if row.ID != b.Records[i].ID.String() {
+				t.Errorf("row %d is out of order", i)
+			}
+		}
+		var commits int
+		const query = "SELECT count(DISTINCT xmin::text) FROM weir_records"
+		if err := server.Connect().QueryRow(t.Context(), query).Scan(&commits); err != nil || commits != 1 {
+			t.Errorf("%d commits: %v", commits, err)
+		}
+	})
+	t.Run("a record that causes a cardinality violation alone is rejected", func(t *testing.T) {
+		s, _ := open(t, ordered, "CREATE TRIGGER mine BEFORE INSERT ON weir_records FOR EACH ROW "+
+			"WHEN (NEW.payload = 'bad') EXECUTE FUNCTION ambiguous()")
+		for _, o := range s.Deliver(t.Context(), sinktest.BatchOf("good", "bad", "good")) {
+			if o.Verdict != sinks.Reject || o.Isolated || !strings.HasPrefix(o.Reason, "SQLSTATE 21000") {
+				t.Errorf("%+v", o)
+			}
+		}
+		sinktest.WantOnce(t, server.Stored())
+	})
+}
