@@ -15,6 +15,8 @@
 // Objects are written atomically. The outcomes are:
 //
 //	object written or overwritten                                   delivered
+//	412 with NeverOverwrite, and the object has the batch's bytes   delivered
+//	412 with NeverOverwrite otherwise                               that of a copy under a new name
 //	server down, connection lost, timeout, TLS or DNS error         retry
 //	5xx, 408, 409, 421, 423, 425, 429, request corrupted            retry
 //	SlowDown and similar codes, with any status                     retry, as a 503
@@ -87,6 +89,7 @@ type Options struct {
 	StorageClass   string
 	Encryption     string
 	KMSKey         string
+	NeverOverwrite bool
 
 	AccessKey                         string
 	SecretKeyFile, SecretKeyEnv       string
@@ -120,6 +123,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("encryption", &o.Encryption, "",
 		"Server-side encryption: AES256, aws:kms or aws:kms:dsse. Empty: the bucket's default.")
 	s.Text("kms_key", &o.KMSKey, "", "Key for aws:kms. Empty: the default key of the account.")
+	s.Bool("never_overwrite", &o.NeverOverwrite, "Upload with If-None-Match, for a bucket that forbids overwriting. "+
+		"Without s3:GetObject, a resent batch is then stored again under another name.")
 	o.declareCredentials(s)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second,
 		"Timeout for resolving and connecting, and separately for TLS.")

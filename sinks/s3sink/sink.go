@@ -175,12 +175,15 @@ func (s *Sink) deliver(parent context.Context, b *sinks.Batch) sinks.Outcome {
 	defer s.wg.Done()
 	ctx, a := patience.Begin(parent, *b, s.opts.Timeout, errTimeout)
 	defer a.End()
-	c, err := s.attempt(ctx, a, b)
+	c, warning, err := s.attempt(ctx, a, b)
 	if ctx.Err() != nil {
 		// Ignore a response that raced with cancellation, and report a stable error text.
 		err = context.Cause(ctx)
 	}
 	o := outcomeOf(err, c)
+	if err == nil {
+		o.Reason = warning
+	}
 	if o.Status == 0 {
 		o = a.Mark(o)
 	}
@@ -191,35 +194,56 @@ func (s *Sink) deliver(parent context.Context, b *sinks.Batch) sinks.Outcome {
 }
 
 // attempt writes b's object and returns a nil error once the server has stored it.
-func (s *Sink) attempt(ctx context.Context, a *patience.Attempt, b *sinks.Batch) (*client, error) {
+func (s *Sink) attempt(ctx context.Context, a *patience.Attempt, b *sinks.Batch) (
+	c *client, warning string, err error,
+) {
 	if err := ctx.Err(); err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	c, err := s.client(ctx)
+	c, err = s.client(ctx)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	if _, err := c.creds.Retrieve(ctx); err != nil {
-		return c, &setup.ConfigError{Section: section, Err: fmt.Errorf("access_key: no credentials: %w", err)}
+		return c, "", &setup.ConfigError{Section: section, Err: fmt.Errorf("access_key: no credentials: %w", err)}
 	}
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
 		a.Sending()
 		a.Answered() // the previous part, if any, is stored
 		a.Follow(info.Conn)
 	}})
-	name, data := s.opts.name(b, s.hostOf(&b.Records[0])), s.enc.object(b)
-	if int64(len(data)) > s.opts.MultipartBytes {
-		return c, s.putParts(ctx, c, name, data)
+	o := object{name: s.opts.name(b, s.hostOf(&b.Records[0])), data: s.enc.object(b)}
+	if s.opts.NeverOverwrite {
+		warning, err = s.create(ctx, c, o)
+		return c, warning, err
 	}
-	return c, s.put(ctx, c, name, data)
+	return c, "", s.write(ctx, c, o)
+}
+
+// object is what an attempt uploads.
+type object struct {
+	name string
+	data []byte
+	// These are set only with NeverOverwrite.
+	ifNoneMatch *string
+	metadata    map[string]string
+}
+
+func (s *Sink) write(ctx context.Context, c *client, o object) error {
+	if int64(len(o.data)) > s.opts.MultipartBytes {
+		return s.putParts(ctx, c, o)
+	}
+	return s.put(ctx, c, o)
 }
 
 // put writes an object with one request.
-func (s *Sink) put(ctx context.Context, c *client, name string, data []byte) error {
+func (s *Sink) put(ctx context.Context, c *client, o object) error {
+	name, data := o.name, o.data
 	in := &s3.PutObjectInput{
 		Bucket: &s.opts.Bucket, Key: &name, Body: bytes.NewReader(data), ContentType: aws.String(s.opts.contentType()),
 		StorageClass:         types.StorageClass(s.opts.StorageClass),
 		ServerSideEncryption: types.ServerSideEncryption(s.opts.Encryption), SSEKMSKeyId: s.kmsKey(),
+		IfNoneMatch: o.ifNoneMatch, Metadata: o.metadata,
 	}
 	in.ChecksumCRC32, in.ChecksumSHA256 = s.sums(data)
 	out, err := c.api.PutObject(ctx, in)
@@ -231,12 +255,14 @@ func (s *Sink) put(ctx context.Context, c *client, name string, data []byte) err
 
 // putParts uploads an object sequentially in parts of MultipartBytes. The object becomes visible
 // only with the final request.
-func (s *Sink) putParts(ctx context.Context, c *client, name string, data []byte) error {
+func (s *Sink) putParts(ctx context.Context, c *client, o object) error {
+	name, data := o.name, o.data
 	created, err := c.api.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
 		Bucket: &s.opts.Bucket, Key: &name, ContentType: aws.String(s.opts.contentType()),
 		ChecksumAlgorithm:    s.algorithm(),
 		StorageClass:         types.StorageClass(s.opts.StorageClass),
 		ServerSideEncryption: types.ServerSideEncryption(s.opts.Encryption), SSEKMSKeyId: s.kmsKey(),
+		Metadata: o.metadata,
 	})
 	if err != nil {
 		return err
@@ -249,7 +275,7 @@ func (s *Sink) putParts(ctx context.Context, c *client, name string, data []byte
 		var out *s3.CompleteMultipartUploadOutput
 		out, err = c.api.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 			Bucket: &s.opts.Bucket, Key: &name, UploadId: created.UploadId,
-			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
+			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts}, IfNoneMatch: o.ifNoneMatch,
 		})
 		if err == nil && aws.ToString(out.ETag) == "" {
 			err = errNoETag
