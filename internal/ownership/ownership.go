@@ -40,7 +40,7 @@ func CheckFolder(path string, sticky bool) error {
 	if sticky {
 		chown = "chown" // it may hold the files of other programs
 	}
-	return check(path, info, chown, ", or use a subdirectory")
+	return check(path, info, chown, orSubdirectory)
 }
 
 // CheckFile is like CheckFolder, but for a file.
@@ -52,6 +52,20 @@ func check(path string, info fs.FileInfo, chown, or string) error {
 		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: %s %d %s",
 			path, uid, ErrForeign, chown, own, shell.Word(path))
 	}
+	return checkMode(path, info, or)
+}
+
+// CheckMode is the part of CheckFolder and CheckFile that does not depend on the current user.
+func CheckMode(path string, info fs.FileInfo) error {
+	if info.IsDir() {
+		return checkMode(path, info, orSubdirectory)
+	}
+	return checkMode(path, info, "")
+}
+
+const orSubdirectory = ", or use a subdirectory"
+
+func checkMode(path string, info fs.FileInfo, or string) error {
 	if othersCanWrite(path, info) {
 		return fmt.Errorf("%s has mode %#o: %w; run: chmod go-w %s%s", path, info.Mode().Perm(), ErrForeign,
 			shell.Word(path), or)
@@ -71,15 +85,20 @@ func MakePrivate(path string) (was fs.FileMode, changed bool, err error) {
 	return restrict(path, othersAny, func(_ string, info fs.FileInfo) bool { return info.Mode()&othersAny != 0 })
 }
 
+// CanRestrict reports whether Tighten and MakePrivate work on such a file when its owner calls them.
+func CanRestrict(info fs.FileInfo) bool {
+	mode := info.Mode()
+	return (mode.IsDir() || mode.IsRegular()) && mode&fs.ModeSticky == 0
+}
+
 func restrict(path string, remove fs.FileMode, tooWide func(string, fs.FileInfo) bool) (fs.FileMode, bool, error) {
 	seen, err := os.Lstat(path)
 	if err != nil {
 		return 0, false, err
 	}
 	mode := seen.Mode()
-	ordinary := (mode.IsDir() || mode.IsRegular()) && mode&fs.ModeSticky == 0
 	ours := ownerOf(seen) == uint32(os.Geteuid())
-	if !ordinary || !ours || !tooWide(path, seen) {
+	if !CanRestrict(seen) || !ours || !tooWide(path, seen) {
 		return mode.Perm(), false, nil
 	}
 	// Change the file that was examined, even if its name has since been given to another.

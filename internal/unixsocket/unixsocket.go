@@ -94,9 +94,8 @@ func lockBeside(path string) (*os.File, error) {
 	if err := unix.Fstat(fd, &st); err != nil {
 		return nil, errors.Join(fmt.Errorf("unix socket: stat the lock %s: %w", name, err), file.Close())
 	}
-	if st.Mode&unix.S_IFMT != unix.S_IFREG || int(st.Uid) != os.Geteuid() {
-		return nil, errors.Join(fmt.Errorf("unix socket: the lock %s is not a regular file owned by this user", name),
-			file.Close())
+	if err := checkLockFile(name, &st, os.Geteuid()); err != nil {
+		return nil, errors.Join(err, file.Close())
 	}
 	if err := unix.Flock(fd, unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		if errors.Is(err, unix.EWOULDBLOCK) {
@@ -119,10 +118,9 @@ func removeStale(path string) error {
 		return nil
 	case err != nil:
 		return fmt.Errorf("unix socket: stat %s: %w", path, err)
-	case st.Mode&unix.S_IFMT != unix.S_IFSOCK:
-		return fmt.Errorf("unix socket: %s exists and is not a socket; not removing it", path)
-	case int(st.Uid) != os.Geteuid():
-		return fmt.Errorf("unix socket: the socket %s belongs to user id %d; not removing it", path, st.Uid)
+	}
+	if err := checkRemovable(path, &st, os.Geteuid()); err != nil {
+		return err
 	}
 	conn, err := net.Dial("unix", path)
 	if err == nil {

@@ -25,6 +25,9 @@ type Config struct {
 	// that default in the flag's help.
 	File     func(cmd *cobra.Command) string
 	FileHelp string
+	// Preflight, if not nil, fails if a valid configuration is certain not to start, and prints what else may stop
+	// it. With asDaemon, that fails too.
+	Preflight func(cfg setting.Config, asDaemon bool, w io.Writer) error
 	// Preview, if not nil, prints what a valid configuration would do to the stored data. It fails if
 	// the two do not fit.
 	Preview func(cfg setting.Config, w io.Writer) error
@@ -117,8 +120,14 @@ func (c Config) Command() *cobra.Command {
 func (c Config) checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Check the configuration without changing any data",
-		Long:    "Reports every error with its line, variable or flag. Changes no data and opens no socket.",
+		Long:    "Reports every error with its line, variable or flag. Changes no data and contacts no server.",
 		Example: "  " + c.name() + " config check --config " + c.FileName,
+	}
+	asDaemon := new(bool)
+	if c.Preflight != nil {
+		cmd.Long += " Fails if a directory, file or address is certain to stop a start, and lists those that may."
+		cmd.Flags().BoolVar(asDaemon, "as-daemon", false, "this command has the daemon's user, files and variables: "+
+			"also fail for a missing file or permission")
 	}
 	if c.Preview != nil {
 		cmd.Long += " Also says what the configuration would do to the records in the data directory."
@@ -140,6 +149,11 @@ func (c Config) checkCommand() *cobra.Command {
 			t.NoteOrigin(src, loaded)
 		}
 		var effect strings.Builder
+		if c.Preflight != nil {
+			if err := c.Preflight(cfg, *asDaemon, &effect); err != nil {
+				return Usage(err)
+			}
+		}
 		if c.Preview != nil {
 			if err := c.Preview(cfg, &effect); err != nil {
 				return Usage(err)

@@ -26,10 +26,6 @@ var errWouldNotStart = errors.New("weir would not start")
 // prints nothing if they go where they would have gone, and fails if weir would not start.
 func preview(c setting.Config, out io.Writer) error {
 	cfg := c.(*config.Config)
-	// This is no failure, because the daemon may have other rights, or systemd's credentials.
-	for _, err := range cfg.UnreadableSourceFiles() {
-		fmt.Fprintf(out, "\nweir starts only if it can read this file: %v\n", err)
-	}
 	lines, err := previewLines(cfg)
 	if errors.Is(err, errWouldNotStart) {
 		return err

@@ -49,7 +49,13 @@ func TestTheCheckReadsASourcesSecretsByItsScheme(t *testing.T) {
 	const text = "[sink]\ntype = 'discard'\n[source.http]\nlisten = '127.0.0.1:2'\nsigning_secret_env = 'SECRET'\n"
 	for scheme, want := range map[string]int{"standard": 1, "github": 0} {
 		cfg := mustLoadText(t, text+fmt.Sprintf("signing_scheme = %q", scheme))
-		if errs := cfg.UnreadableSourceFiles(); len(errs) != want {
+		var errs []error
+		for _, r := range cfg.Readers() {
+			if err := r.Try(); err != nil {
+				errs = append(errs, err)
+			}
+		}
+		if len(errs) != want {
 			t.Errorf("%s: got %v, want %d errors", scheme, errs, want)
 		}
 	}

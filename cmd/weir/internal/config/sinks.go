@@ -220,6 +220,9 @@ func ParseDeadLetterDir(dir string) (sink string, ok bool) {
 	return strings.CutPrefix(dir, deadLetterDir+".")
 }
 
+// Options returns the options for the sink's type. The caller must not change them.
+func (s *Sink) Options() Options { return s.byType[s.Type].Options }
+
 // Open opens the sink.
 func (s *Sink) Open() (sinks.Sink, error) { return s.byType[s.Type].open() }
 

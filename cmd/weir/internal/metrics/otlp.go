@@ -47,6 +47,12 @@ func Push(ctx context.Context, url string, src Source, log *slog.Logger) (stop f
 	return p.start(ctx, log), nil
 }
 
+// CheckPush returns the error that Push would return. It sends nothing.
+func CheckPush(url, host string) error {
+	_, err := newPusher(url, host, nil, slog.New(slog.DiscardHandler))
+	return err
+}
+
 func newPusher(endpoint, host string, gatherer prometheus.Gatherer, log *slog.Logger) (*pusher, error) {
 	u, err := url.Parse(endpoint)
 	if err != nil {
