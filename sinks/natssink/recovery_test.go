@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -71,6 +72,7 @@ func TestRecovery(t *testing.T) {
 					o := Options{
 						URL: server.URL(), Subject: "to." + f.Target,
 						Username: "writer", PasswordFile: sinktest.File(t, password),
+						AckTimeout: 3 * time.Second, // a stream that is being deleted may not answer
 					}
 					if targets != "one subject" {
 						f.Other = addStream(t, recoverytest.Name())
