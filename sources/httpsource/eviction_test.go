@@ -116,7 +116,7 @@ func TestAReplacedHTTP2ConnectionGetsGoAway(t *testing.T) {
 			}
 			if notice, ok := frame.(*http2.GoAwayFrame); ok {
 				if notice.ErrCode != http2.ErrCodeNo || notice.LastStreamID != 1 {
-					t.Errorf("got %v after stream %d, want no error after stream 1", notice.ErrCode, notice.LastStreamID)
+					t.Errorf("%v after stream %d, want NO_ERROR after 1", notice.ErrCode, notice.LastStreamID)
 				}
 				break
 			}

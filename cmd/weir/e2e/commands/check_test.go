@@ -241,8 +241,9 @@ func startCases() []startCase {
 			startCase{name: kind + ": valid", config: sink + "'cert.pem'"},
 			startCase{name: kind + ": invalid CA", verdict: refused, mention: "sink." + kind, config: sink + "'junk'"})
 		if kind != "http" { // the check needs its files for the sample request
-			cases = append(cases,
-				startCase{name: kind + ": no CA", verdict: refusedHere, mention: "no such file", config: sink + "'DIR/ca'"})
+			cases = append(cases, startCase{
+				name: kind + ": no CA", verdict: refusedHere, mention: "no such file", config: sink + "'DIR/ca'",
+			})
 		}
 	}
 	return cases
@@ -262,7 +263,8 @@ func TestTheCheckRefusesWhatAStartRefuses(t *testing.T) {
 			if !maps.Equal(s.files(), before) || s.contacts.Load() > 0 {
 				t.Errorf("the check made %d connections, and changed %v to %v", s.contacts.Load(), before, s.files())
 			}
-			if log, started := s.start(); started != (c.verdict == starts) || !strings.Contains(log, c.mention) {
+			log, started := s.start()
+			if started != (c.verdict == starts) || !strings.Contains(log, c.mention) {
 				t.Fatalf("started = %t, want an error with %q if not:\n%s", started, c.mention, log)
 			}
 			if c.verdict == starts && *weirtest.OlderProgram == "" {
@@ -338,7 +340,8 @@ func prepareSite(t *testing.T, program string, c startCase) *site {
 		config = "wab.dir = 'data'\n" + config
 	}
 	for name, text := range map[string]string{
-		"weir.toml": config, "cert.pem": string(certificate.PEM), "key.pem": string(certificate.KeyPEM), "junk": "junk!\n",
+		"weir.toml": config, "cert.pem": string(certificate.PEM), "key.pem": string(certificate.KeyPEM),
+		"junk": "junk!\n",
 	} {
 		weirtest.WriteFile(t, filepath.Join(s.dir, name), text)
 	}

@@ -94,7 +94,8 @@ func (l *listeners) conflict(next listener) *obstacle {
 		samePort := next.port != 0 && next.port == other.port && next.network == other.network
 		sameHost := next.host == other.host || isWildcard(next.host) || isWildcard(other.host)
 		if samePort && sameHost {
-			return &obstacle{settings, fmt.Errorf("port %d is also used by %s: give each its own", next.port, other.key)}
+			err := fmt.Errorf("port %d is also used by %s: give each its own", next.port, other.key)
+			return &obstacle{settings, err}
 		}
 	}
 	return nil
