@@ -13,11 +13,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	positions "github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -27,10 +29,17 @@ type mergeHistory struct {
 	t      *testing.T
 	random *rand.Rand
 	owed   map[record.ID]bool
+	// repeats counts the deliveries of records that were not owed.
+	repeats int
+	// during is called with the disk of a log that is running, and after with that of one that has ended.
+	during, after func(*vfstest.Disk)
 }
 
 func newMergeHistory(t *testing.T, seed int) *mergeHistory {
-	return &mergeHistory{t: t, random: rand.New(rand.NewPCG(uint64(seed), 1)), owed: map[record.ID]bool{}}
+	ignore := func(*vfstest.Disk) {}
+	return &mergeHistory{
+		t: t, random: rand.New(rand.NewPCG(uint64(seed), 1)), owed: map[record.ID]bool{}, during: ignore, after: ignore,
+	}
 }
 
 func (h *mergeHistory) must(err error) {
@@ -54,19 +63,51 @@ func (h *mergeHistory) push(s *wab.Shard, records int) {
 func (h *mergeHistory) receive(_ int, records []record.Record) error {
 	for _, r := range records {
 		id := record.ComputeID(r.Segment, r.Index, r.Payload)
+		if !h.owed[id] {
+			h.repeats++
+		}
 		delete(h.owed, id)
 	}
 	return nil
 }
 
-func (h *mergeHistory) confirm(s *wab.Shard, records int) {
-	from, _ := s.Cursor()
+// read returns up to that many records, and the position after them.
+func (h *mergeHistory) read(s *wab.Shard, from wab.Position, records int) ([]record.Record, wab.Position) {
 	reader := s.NewReader(from)
 	read, err := reader.Next(nil, records, 1<<30, wab.Position{})
 	h.must(err)
-	h.must(h.receive(0, read))
-	s.Confirm(reader.Position(), nil)
+	end := reader.Position()
 	h.must(reader.Close())
+	return read, end
+}
+
+// deliver receives the records that are in no finished range, as the drain does.
+func (h *mergeHistory) deliver(s *wab.Shard, records []record.Record) {
+	finished := positions.Ranges(s.Finished())
+	for _, r := range records {
+		name, _ := segfile.ParseName(path.Base(r.Segment))
+		if !finished.Has(wab.Position{Segment: name.Number, Index: r.Index}) {
+			h.must(h.receive(0, []record.Record{r}))
+		}
+	}
+}
+
+func (h *mergeHistory) confirm(s *wab.Shard, records int) {
+	from, _ := s.Cursor()
+	read, end := h.read(s, from, records)
+	h.deliver(s, read)
+	s.ConfirmRanges(end, nil, s.Finished())
+}
+
+// finishAhead delivers records out of turn, as order keys and fresh_first do.
+func (h *mergeHistory) finishAhead(s *wab.Shard) {
+	at, _ := s.Cursor()
+	_, from := h.read(s, at, 1+h.random.IntN(10))
+	read, to := h.read(s, from, 1+h.random.IntN(60))
+	if len(read) > 0 {
+		h.deliver(s, read)
+		s.ConfirmRanges(at, nil, positions.Union(s.Finished(), positions.Ranges{{From: from, To: to}}))
+	}
 }
 
 // use runs a log on disk a few times, and returns what the last stop or kill leaves.
@@ -79,9 +120,15 @@ func (h *mergeHistory) use(disk *vfstest.Disk) *vfstest.Disk {
 		log, err := wab.Open("", opts)
 		h.must(err)
 		for _, s := range log.Writable() {
-			h.push(s, h.random.IntN(40))
+			h.push(s, h.random.IntN(20))
+			synctest.Wait()
+			h.during(disk)
+			h.push(s, h.random.IntN(20))
 			if h.random.IntN(3) > 0 {
 				h.confirm(s, 1+h.random.IntN(80))
+			}
+			if h.random.IntN(2) == 0 {
+				h.finishAhead(s)
 			}
 		}
 		advance(time.Duration(h.random.IntN(3)) * time.Second)
@@ -89,6 +136,7 @@ func (h *mergeHistory) use(disk *vfstest.Disk) *vfstest.Disk {
 			disk = disk.Kill()
 		}
 		_ = log.Close() // it fails after a kill
+		h.after(disk)
 	}
 	if kept := files(h.t, disk, quarantine.Dir, ".segment"); len(kept) > 0 {
 		h.t.Fatalf("the log took its own segments for foreign ones: %q", kept)
@@ -166,6 +214,136 @@ func TestMergesAndRestoresLoseNoRecord(t *testing.T) {
 				h.copyOver(from, to, func() bool { return h.random.IntN(2) < share })
 				h.wantEverything(to)
 			})
+		})
+	}
+}
+
+// collect copies every file of disk to backup and deletes none there, like rsync without --delete.
+func (h *mergeHistory) collect(disk, backup *vfstest.Disk) {
+	h.copyOver(disk, backup, func() bool { return true })
+}
+
+// wantNoRepeat expects the owed records of a backup, and nothing else.
+func (h *mergeHistory) wantNoRepeat(backup *vfstest.Disk) {
+	h.t.Helper()
+	before := strings.Join(backup.Names(), "\n")
+	h.closeMerged(open(h.t, backup))
+	if kept := files(h.t, backup, quarantine.Dir, ".segment"); len(kept) > 0 {
+		h.t.Fatalf("the log took %q for foreign in\n%s", kept, before)
+	}
+	h.repeats = 0
+	h.wantEverything(backup)
+	if h.repeats > 0 {
+		h.t.Fatalf("%d records were delivered again from\n%s", h.repeats, before)
+	}
+}
+
+func TestCollectedSnapshotsResendNoRecord(t *testing.T) {
+	for seed := range testtier.Size(20, 500) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newMergeHistory(t, seed)
+				disk, backup := vfstest.NewDisk(), vfstest.NewDisk()
+				h.during = func(disk *vfstest.Disk) {
+					if h.random.IntN(2) == 0 {
+						h.collect(disk.Clone(), backup)
+					}
+				}
+				h.after = h.during
+				for range 3 {
+					disk = h.use(disk)
+				}
+				log := open(t, disk)
+				for _, s := range log.Shards() { // a kill may have taken confirms back
+					h.confirm(s, 1<<20)
+				}
+				h.push(log.Shards()[0], 5)
+				closeLog(t, log)
+				h.collect(disk, backup)
+				h.wantNoRepeat(backup)
+			})
+		})
+	}
+}
+
+// useNightly runs a log once for each night. A snapshot catches the night's record before it is delivered.
+func (h *mergeHistory) useNightly(nights int) (backup *vfstest.Disk) {
+	disk, backup := vfstest.NewDisk(), vfstest.NewDisk()
+	opts := crashOptions()
+	opts.FS = disk
+	opts.Attest = false // the chain has a file for each run
+	for range nights {
+		log, err := wab.Open("", opts)
+		h.must(err)
+		h.push(log.Shards()[0], 1)
+		synctest.Wait()
+		h.collect(disk.Clone(), backup)
+		h.confirm(log.Shards()[0], 1)
+		closeLog(h.t, log)
+	}
+	log := open(h.t, disk)
+	h.push(log.Shards()[0], 1)
+	closeLog(h.t, log)
+	h.collect(disk, backup)
+	return backup
+}
+
+func TestSnapshotsOfManyRunsResendNoRecord(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newMergeHistory(t, 1)
+		h.wantNoRepeat(h.useNightly(testtier.Size(50, 500)))
+	})
+}
+
+// The copy knows the first records of the segment that was active, and the original has added others under its name.
+func TestTheOriginalOfARunningSnapshotLosesNoRecord(t *testing.T) {
+	for seed := range testtier.Size(20, 500) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newMergeHistory(t, seed)
+				original := vfstest.NewDisk()
+				log := open(t, original)
+				h.push(log.Shards()[0], h.random.IntN(20))
+				advance(time.Duration(h.random.IntN(2)) * time.Second)
+				copied := original.Clone()
+				h.push(log.Shards()[0], 1+h.random.IntN(30))
+				closeLog(t, log)
+
+				log = open(t, copied)
+				h.push(log.Shards()[0], 1)
+				h.confirm(log.Shards()[0], 1<<20)
+				closeLog(t, log)
+				copied = h.use(copied)
+				h.copyOver(original, copied, func() bool { return false })
+				h.wantEverything(copied)
+			})
+		})
+	}
+}
+
+// The cursor passes a segment that is missing, but has not confirmed it.
+func TestADeletedSegmentIsDeliveredOnceItIsRestored(t *testing.T) {
+	for seed := range 6 {
+		synctest.Test(t, func(t *testing.T) {
+			deleted, confirmed := seed%3, seed/3*2
+			h := newMergeHistory(t, seed)
+			disk := vfstest.NewDisk()
+			log := open(t, disk)
+			h.push(log.Shards()[0], 25)
+			if confirmed > 0 {
+				h.confirm(log.Shards()[0], confirmed)
+			}
+			closeLog(t, log)
+			backup := disk.Clone()
+			h.must(disk.Remove(segments(t, disk)[deleted]))
+			for range 2 {
+				log = open(t, disk)
+				h.push(log.Shards()[0], 1)
+				h.confirm(log.Shards()[0], 1<<20)
+				closeLog(t, log)
+			}
+			h.copyOver(backup, disk, func() bool { return false })
+			h.wantEverything(disk)
 		})
 	}
 }

@@ -56,13 +56,14 @@ func (l loader) load(fresh bool) error {
 	if err != nil {
 		return err
 	}
+	past := lineage.Past{Lineage: state.Lineage, Next: state.Next, Synced: state.Synced}
 	state.Next = l.passSpares(state.Next, entries)
 	l.cursor.atStart = state
 	found, err := l.scanner().Read(entries)
 	if err != nil {
 		return err
 	}
-	l.lineage = lineageOf(found, l.log.run)
+	l.lineage = lineageOf(past, found, l.log.run)
 	for _, r := range found.Segments {
 		f := l.adopt(r)
 		l.log.used.Add(f.bytes())
@@ -108,14 +109,12 @@ func (l loader) passSpares(next Position, entries []vfs.Entry) Position {
 	return next
 }
 
-func lineageOf(found recovery.Found, run uint64) lineage.Lineage {
-	var names []segfile.Name
-	for _, r := range slices.Concat(found.Segments, found.Empty) {
-		if !r.Emptied {
-			names = append(names, r.Name)
-		}
+func lineageOf(past lineage.Past, found recovery.Found, run uint64) lineage.Lineage {
+	var segments []lineage.Segment
+	for _, r := range found.Segments {
+		segments = append(segments, lineage.Segment{Name: r.Name, Records: r.Records})
 	}
-	return lineage.New(names, run)
+	return lineage.New(past, segments, run)
 }
 
 // readReaders returns the cursors of individual readers, and the highest segment number in them. A reader can

@@ -132,9 +132,16 @@ func (c *File) appendSlot(b []byte, st State) []byte {
 		b = binary.LittleEndian.AppendUint64(b, m.Segment)
 		b = binary.LittleEndian.AppendUint64(b, m.Index)
 	}
-	tail := appendLineage(encodeRoutes(b, st.Routes), b, st.Lineage)
+	fields := b
+	routes := encodeRoutes(fields, st.Routes)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
-	return append(appendRanges(b, st, slotBytes-len(tail)), tail...)
+	// The room goes to the routes, the lineage of the segments on disk, the ranges, and the rest of the lineage.
+	shortest := len(encodeLineage(fields, st.Lineage, 0))
+	if len(b)+len(routes)+shortest > slotBytes {
+		return append(appendRanges(b, st, slotBytes-len(routes)), routes...)
+	}
+	b = append(appendRanges(b, st, slotBytes-len(routes)-shortest), routes...)
+	return append(b, encodeLineage(fields, st.Lineage, slotBytes-len(b))...)
 }
 
 // parseSlot returns a slot's state and generation, and whether it is valid for this shard.

@@ -15,18 +15,15 @@ import (
 //	.  4  CRC-32C as for the routes
 const lineageVersion = 4
 
-// appendLineage appends l to the routes of the slot that begins with fields, unless they leave no room for it.
-func appendLineage(routes, fields []byte, l lineage.Lineage) []byte {
+// encodeLineage returns l for the slot that begins with fields. It leaves out as much of the past as it must, and
+// can, to take no more than room bytes.
+func encodeLineage(fields []byte, l lineage.Lineage, room int) []byte {
 	if !lineage.Known(l) {
-		return routes
+		return nil
 	}
-	b := lineage.Append([]byte{lineageVersion, 0, 0}, l)
+	b := lineage.Append([]byte{lineageVersion, 0, 0}, l, room-rangesHeader-4)
 	binary.LittleEndian.PutUint16(b[1:], uint16(len(b)-rangesHeader))
-	b = binary.LittleEndian.AppendUint32(b, routesChecksum(fields, b))
-	if len(fields)+4+len(routes)+len(b) > slotBytes {
-		return routes
-	}
-	return append(routes, b...)
+	return binary.LittleEndian.AppendUint32(b, routesChecksum(fields, b))
 }
 
 // parseLineage returns the lineage in rest, which follows fields and their checksum. It returns the zero value if the

@@ -4,7 +4,6 @@ package lineage
 
 import (
 	"cmp"
-	"encoding/binary"
 	"math"
 	"slices"
 
@@ -12,9 +11,12 @@ import (
 )
 
 const (
-	// maxSpans keeps a lineage below a tenth of a cursor's slot.
-	maxSpans = 32
-	anyRun   = 0
+	// liveSpans is the room for the segments that are on disk: 32 runs, and a gap before each. Any spans before the
+	// last liveSpans describe only confirmed segments.
+	liveSpans = 64
+
+	anyRun = 0
+	noRun  = math.MaxUint32
 )
 
 // Lineage is immutable. The zero value knows nothing. It has no methods, because public packages pass it on, and its
@@ -25,74 +27,163 @@ type Lineage struct {
 
 // span assigns the numbers after the previous span, up to and including last, to a run.
 type span struct {
-	run  uint32 // the low half of its id, or anyRun
+	run  uint32 // the low half of its id, anyRun or noRun
 	last uint64
+	// partial means that only that many records of the segment last are known, and a file of its name may have more.
+	// If it was found unsealed, for example, the directory may be a snapshot whose original went on writing.
+	partial bool
+	records uint32
 }
 
-// New returns the lineage of a run that has found these segments, and writes all later ones.
-func New(found []segfile.Name, run uint64) Lineage {
-	byNumber := func(a, b segfile.Name) int { return cmp.Compare(a.Number, b.Number) }
-	var spans []span
-	for _, name := range slices.SortedStableFunc(slices.Values(found), byNumber) {
-		if n := len(spans); n > 0 && spans[n-1].run == uint32(name.Run) {
-			spans = spans[:n-1]
-		}
-		spans = append(spans, span{run: uint32(name.Run), last: name.Number})
+// Segment is a segment with records that a run has found at its start.
+type Segment struct {
+	segfile.Name
+	Records uint64
+}
+
+// Past is what the log's stored cursor says about earlier runs. The fields are those of cursorfile.State.
+type Past struct {
+	Lineage      Lineage
+	Next, Synced segfile.Position
+}
+
+// New returns the lineage of a run that has found these segments, and writes all later ones. It keeps what past knows
+// about the confirmed segments, so that a copy of one is recognized long after its file was removed.
+func New(past Past, found []Segment, run uint64) Lineage {
+	found = slices.SortedStableFunc(slices.Values(found), func(a, b Segment) int {
+		return cmp.Compare(a.Number, b.Number)
+	})
+	spans := confirmedSpans(past, found)
+	previous := uint64(0)
+	if len(spans) > 0 {
+		previous = spans[len(spans)-1].last
 	}
-	spans = append(spans, span{run: uint32(run), last: math.MaxUint64})
-	if excess := len(spans) - maxSpans; excess > 0 {
+	var live []span
+	for _, segment := range found {
+		if segment.Number <= previous {
+			continue
+		}
+		// A segment that is missing was never confirmed. Without a past, nothing says that the first ones are missing.
+		isFirstKnown := !Known(past.Lineage) && len(live) == 0
+		if segment.Number > previous+1 && !isFirstKnown {
+			live = extend(live, span{run: noRun, last: segment.Number - 1})
+		}
+		live = extend(live, spanOf(segment, past.Lineage))
+		previous = segment.Number
+	}
+	live = append(live, span{run: uint32(run), last: math.MaxUint64})
+	if excess := len(live) - liveSpans; excess > 0 {
 		// The two ends stay, because they cover the numbers that have no file.
-		const middle = maxSpans / 2
-		spans = slices.Delete(spans, middle, middle+excess)
-		spans[middle].run = anyRun
+		const middle = liveSpans / 2
+		live = slices.Delete(live, middle, middle+excess)
+		live[middle] = span{run: anyRun, last: live[middle].last}
+	}
+	for _, s := range live {
+		spans = extend(spans, s)
 	}
 	return Lineage{spans}
+}
+
+// confirmedSpans returns the spans of past that its cursor has passed. They end before any segment in found that they
+// would exclude.
+func confirmedSpans(past Past, found []Segment) []span {
+	next := past.Next
+	last := next.Segment
+	if next.Index <= 1 {
+		last = max(last, 1) - 1
+	}
+	for _, segment := range found {
+		if segment.Number >= next.Segment || !Includes(past.Lineage, segment.Name) {
+			last = min(last, segment.Number-1)
+		}
+	}
+	spans := upTo(past.Lineage, last)
+	// If the segment at the cursor is gone, the cursor was at its end, or somebody has deleted it.
+	caughtUp := past.Synced.Before(next)
+	if n := len(spans); n > 0 && last == next.Segment && !caughtUp {
+		spans[n-1] = limit(spans[n-1], next.Index-1)
+	}
+	return spans
+}
+
+// spanOf returns a span that ends with a segment.
+func spanOf(segment Segment, past Lineage) span {
+	s := span{run: uint32(segment.Run), last: segment.Number}
+	if records, ok := KnownRecords(past, segment.Name); ok {
+		s = limit(s, records)
+	}
+	if segment.Suffix != segfile.SealedSuffix {
+		s = limit(s, segment.Records)
+	}
+	return s
+}
+
+// limit returns s with no more than that many known records in its last segment.
+func limit(s span, records uint64) span {
+	if s.partial {
+		records = min(records, uint64(s.records))
+	}
+	s.partial = true
+	s.records = uint32(min(records, math.MaxUint32))
+	return s
+}
+
+// upTo returns the spans of l for the numbers up to last. A span that accepts any run proves nothing, so it then
+// accepts none.
+func upTo(l Lineage, last uint64) (spans []span) {
+	previous := uint64(0)
+	for _, s := range l.spans {
+		if previous >= last {
+			break
+		}
+		previous = s.last
+		if s.last > last {
+			s = span{run: s.run, last: last}
+		}
+		if s.run == anyRun {
+			s.run = noRun
+		}
+		spans = extend(spans, s)
+	}
+	return spans
+}
+
+// extend appends next to spans, and joins it with the last span if that loses nothing.
+func extend(spans []span, next span) []span {
+	if n := len(spans); n > 0 && spans[n-1].run == next.run && !spans[n-1].partial {
+		spans = spans[:n-1]
+	}
+	return append(spans, next)
 }
 
 // Known reports whether l is not the zero value.
 func Known(l Lineage) bool { return len(l.spans) > 0 }
 
-// Excludes reports whether l assigns the number of a segment to another run.
+// spanAt returns the span of a segment number. If l is the zero value, that span accepts any run.
+func spanAt(l Lineage, number uint64) span {
+	i, _ := slices.BinarySearchFunc(l.spans, number, func(s span, n uint64) int { return cmp.Compare(s.last, n) })
+	if i == len(l.spans) {
+		return span{run: anyRun}
+	}
+	return l.spans[i]
+}
+
+// Excludes reports whether l assigns the number of a segment to another run, or to none.
 func Excludes(l Lineage, name segfile.Name) bool {
-	for _, s := range l.spans {
-		if name.Number <= s.last {
-			return s.run != anyRun && s.run != uint32(name.Run)
-		}
-	}
-	return false
+	run := spanAt(l, name.Number).run
+	return run != anyRun && run != uint32(name.Run)
 }
 
-// Append appends the stored form of l. Each span is its run as a little-endian u32. Each but the last continues with
-// a uvarint, the distance of its last number from that of the previous span.
-func Append(b []byte, l Lineage) []byte {
-	previous := uint64(0)
-	for i, s := range l.spans {
-		b = binary.LittleEndian.AppendUint32(b, s.run)
-		if i < len(l.spans)-1 {
-			b = binary.AppendUvarint(b, s.last-previous)
-		}
-		previous = s.last
-	}
-	return b
+// Includes reports whether l assigns the number of a segment to its run, and to no other.
+func Includes(l Lineage, name segfile.Name) bool {
+	return Known(l) && spanAt(l, name.Number).run == uint32(name.Run)
 }
 
-// Parse is the inverse of Append. It returns the zero value if b is invalid.
-func Parse(b []byte) Lineage {
-	var spans []span
-	last := uint64(0)
-	for len(b) >= 4 {
-		run := binary.LittleEndian.Uint32(b)
-		b = b[4:]
-		if len(b) == 0 {
-			return Lineage{append(spans, span{run: run, last: math.MaxUint64})}
-		}
-		distance, n := binary.Uvarint(b)
-		if n <= 0 {
-			break
-		}
-		b = b[n:]
-		last += distance
-		spans = append(spans, span{run: run, last: last})
+// KnownRecords returns how many records of a segment are known, if a file of its name may have more.
+func KnownRecords(l Lineage, name segfile.Name) (records uint64, ok bool) {
+	s := spanAt(l, name.Number)
+	if !s.partial || s.last != name.Number || s.run != uint32(name.Run) {
+		return 0, false
 	}
-	return Lineage{}
+	return uint64(s.records), true
 }

@@ -56,8 +56,21 @@ func (j Judge) IsUnknown(name segfile.Name) bool {
 	return len(j.tallies) > 0 && !slices.ContainsFunc(j.tallies, hasRun)
 }
 
+// ConfirmedRecords returns how many records of a segment the log has confirmed, if it has passed the segment and a
+// file of that name may have more. Such a file is foreign.
+func (j Judge) ConfirmedRecords(name segfile.Name) (records uint64, mayHaveMore bool) {
+	if name.Number >= j.log.Next.Segment {
+		return 0, false
+	}
+	return lineage.KnownRecords(j.log.Lineage, name)
+}
+
 // wronglyConfirms reports whether a cursor would skip records of a segment that it has never read.
 func (j Judge) wronglyConfirms(name segfile.Name) bool {
+	// A reader's cursor may have had less room for its lineage than the log's.
+	if name.Number < j.log.Next.Segment && lineage.Includes(j.log.Lineage, name) {
+		return false
+	}
 	start := segfile.Position{Segment: name.Number, Index: 1}
 	for _, cursor := range j.cursors {
 		if start.Before(reach(cursor)) && lineage.Excludes(cursor.Lineage, name) {
