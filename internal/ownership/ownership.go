@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/shell"
 )
 
@@ -49,8 +50,13 @@ func CheckFile(path string, info fs.FileInfo) error { return check(path, info, "
 func check(path string, info fs.FileInfo, chown, or string) error {
 	own, uid := uint32(os.Geteuid()), ownerOf(info)
 	if uid != own && uid != root {
-		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: %s %d %s",
-			path, uid, ErrForeign, chown, own, shell.Word(path))
+		command := fmt.Sprintf("%s %d %s", chown, own, shell.Word(path))
+		if on := filesystem.Of(path); on.Emulated() {
+			return fmt.Errorf("%s belongs to user id %d: %w; it is on %v: run this program as that user, or %s",
+				path, uid, ErrForeign, on, on.ModeRemedy(command))
+		}
+		return fmt.Errorf("%s belongs to user id %d: %w; run this program as that user, or run: %s", path, uid,
+			ErrForeign, command)
 	}
 	return checkMode(path, info, or)
 }
@@ -67,6 +73,10 @@ const orSubdirectory = ", or use a subdirectory"
 
 func checkMode(path string, info fs.FileInfo, or string) error {
 	if othersCanWrite(path, info) {
+		if on := filesystem.Of(path); on.Emulated() {
+			return fmt.Errorf("%s has mode %#o: %w; it is on %v: %s", path, info.Mode().Perm(), ErrForeign, on,
+				on.ModeRemedy("chmod"))
+		}
 		return fmt.Errorf("%s has mode %#o: %w; run: chmod go-w %s%s", path, info.Mode().Perm(), ErrForeign,
 			shell.Word(path), or)
 	}
@@ -111,8 +121,24 @@ func restrict(path string, remove fs.FileMode, tooWide func(string, fs.FileInfo)
 	if err != nil || !os.SameFile(seen, info) {
 		return mode.Perm(), false, err
 	}
-	err = f.Chmod(mode &^ remove)
+	err = removePermissions(f, mode, remove)
 	return mode.Perm(), err == nil, err
+}
+
+// removePermissions checks its effect, because a mount with fixed modes accepts a chmod and ignores it.
+func removePermissions(f *os.File, mode, remove fs.FileMode) error {
+	if err := f.Chmod(mode &^ remove); err != nil {
+		if on := filesystem.Of(f.Name()); on.Emulated() {
+			return fmt.Errorf("%w; it is on %v: %s", err, on, on.ModeRemedy(""))
+		}
+		return err
+	}
+	after, err := f.Stat()
+	if err != nil || after.Mode()&remove == 0 {
+		return err
+	}
+	on := filesystem.Of(f.Name())
+	return fmt.Errorf("chmod %s had no effect, because it is on %v: %s", f.Name(), on, on.ModeRemedy(""))
 }
 
 func ownerOf(info fs.FileInfo) uint32 {

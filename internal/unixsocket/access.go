@@ -28,6 +28,12 @@ func Serve(path string) (*Socket, error) {
 		return nil, err
 	}
 	s, err := Listen(path)
+	if errors.Is(err, ErrMount) {
+		return nil, err
+	}
+	if errors.Is(err, ownership.ErrForeign) && isEmulated(path) {
+		return nil, err // a subdirectory may get the same mode
+	}
 	if errors.Is(err, ownership.ErrForeign) {
 		example := filepath.Join(dir, "weir", filepath.Base(path))
 		return nil, fmt.Errorf("%w (a path like %s works, and its directory is created)", err, example)

@@ -47,7 +47,7 @@ func (s *Socket) Share(mode, group string) error {
 	if err := unix.Chmod(s.path, bits); err != nil {
 		return fmt.Errorf("unix socket: set the mode of %s: %w", s.path, err)
 	}
-	return nil
+	return checkMode(s.path, bits)
 }
 
 func groupID(group string) (int, error) {

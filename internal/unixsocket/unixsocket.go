@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/ownership"
 )
 
@@ -101,7 +102,7 @@ func lockBeside(path string) (*os.File, error) {
 		if errors.Is(err, unix.EWOULDBLOCK) {
 			err = fmt.Errorf("%w: another process holds %s", ErrInUse, name)
 		} else {
-			err = fmt.Errorf("unix socket: lock %s: %w", name, err)
+			err = fmt.Errorf("unix socket: lock %s: %w", name, filesystem.ExplainLock(err, filepath.Dir(name)))
 		}
 		return nil, errors.Join(err, file.Close())
 	}
@@ -163,7 +164,7 @@ func (s *Socket) listen() error {
 // bind binds the socket, which does not accept connections yet, and verifies its mode.
 func (s *Socket) bind(fd int) error {
 	if err := bindPrivate(fd, s.path); err != nil {
-		return err
+		return bindFailed(err, s.path)
 	}
 	var st unix.Stat_t
 	if err := unix.Lstat(s.path, &st); err != nil {
@@ -171,11 +172,13 @@ func (s *Socket) bind(fd int) error {
 	}
 	s.id = idOf(&st)
 	if st.Mode&unix.S_IFMT != unix.S_IFSOCK || int(st.Uid) != os.Geteuid() {
+		if isEmulated(s.path) {
+			return mountError(fmt.Errorf("unix socket: %s was not created as a socket of this user", s.path), s.path)
+		}
 		return fmt.Errorf("unix socket: %s was replaced while it was being created", s.path)
 	}
 	if mode := st.Mode &^ unix.S_IFMT; mode != socketMode {
-		return errors.Join(fmt.Errorf("unix socket: %s was created with mode %#o instead of %#o (check the umask)",
-			s.path, mode, socketMode), s.unlink())
+		return errors.Join(wrongMode(s.path, uint32(mode)), s.unlink())
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/ownership"
 )
 
@@ -234,7 +235,7 @@ func (d *Dir) SyncDir(name string) error {
 	// Nothing was written through this handle, so a close error does not matter.
 	defer f.Close()
 	if err := f.Sync(); err != nil {
-		return pathError("syncdir", name, err)
+		return filesystem.ExplainDirSync(pathError("syncdir", name, err), filepath.Join(d.path, name))
 	}
 	return nil
 }
@@ -266,7 +267,7 @@ func (l *dirLock) take() (err error) {
 		return err
 	}
 	if err := lockFile(f); err != nil {
-		return errors.Join(err, f.Close())
+		return errors.Join(filesystem.ExplainLock(err, l.dir.path), f.Close())
 	}
 	l.file = f
 	return nil

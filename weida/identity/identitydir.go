@@ -72,7 +72,8 @@ func bootstrapIdentity(dir string, names []string) (err error) {
 	}
 	// Unlike Rename, Link never replaces an existing file.
 	if err := os.Link(f.Name(), filepath.Join(dir, identityFile)); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
+		return fmt.Errorf("%w; if this file system has no hard links, keep the identity on another, or copy one here",
+			err)
 	}
 	return durabledir.Sync(dir)
 }

@@ -50,6 +50,7 @@ type repair struct {
 	log     *slog.Logger
 	key     string
 	changed int
+	failed  int
 }
 
 // folder repairs dir itself. It returns false if another user can still choose what the names in it refer to.
@@ -71,7 +72,10 @@ func (r *repair) files(p place) {
 func (r *repair) path(path string, restrict func(string) (fs.FileMode, bool, error)) {
 	was, changed, err := restrict(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		r.log.Warn("could not restrict the data directory's permissions", "setting", r.key, "error", err)
+		r.failed++
+		if r.failed <= maxLoggedRepairs { // a mount with fixed modes fails for every file
+			r.log.Warn("could not restrict the data directory's permissions", "setting", r.key, "error", err)
+		}
 	}
 	if !changed {
 		return

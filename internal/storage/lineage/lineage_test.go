@@ -26,7 +26,8 @@ func TestEachNumberBelongsToOneRun(t *testing.T) {
 			if got := Excludes(Parse(stored), name); got != (run != owner) {
 				t.Errorf("segment %d of run %x: excluded is %t", number, run, got)
 			}
-			if records, ok := KnownRecords(Parse(stored), name); ok != (number == 7 && run == 0xb) || ok && records != 9 {
+			records, ok := KnownRecords(Parse(stored), name)
+			if ok != (number == 7 && run == 0xb) || ok && records != 9 {
 				t.Errorf("segment %d of run %x: known records are %d, %t", number, run, records, ok)
 			}
 		}

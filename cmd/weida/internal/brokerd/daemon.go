@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/stall"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/wab"
@@ -144,6 +145,7 @@ func (c *Config) tightenDataDir(log *slog.Logger) {
 		own.Locked = append(own.Locked, c.Broker.Socket)
 	}
 	service.Tighten(log, "broker.data_dir", own)
+	service.WarnOfFileSystem(log, "broker.data_dir", filesystem.Of(own.DataDir))
 }
 
 // open opens the data directory, the queues and the admin listeners.

@@ -42,6 +42,8 @@ type Status struct {
 	Paused           bool    `json:"paused"`
 	RefusedLately    uint64  `json:"refused_lately"` // records that were refused in the last ten seconds
 
+	FileSystem FileSystem `json:"file_system"`
+
 	Writers   Writers    `json:"writers"`
 	Retention *Retention `json:"retention,omitempty"` // nil if wab.retention is off
 	Replays   []Replay   `json:"replays,omitempty"`   // those that are running

@@ -53,6 +53,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		seconds(st.Producers.AckP99Seconds), units.Count(acked, "record"))
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
+	printFileSystem(w, st.FileSystem)
 	fmt.Fprintf(w, "replay\t%s\n", describeRetention(st.Retention, now))
 	for _, r := range st.Replays {
 		fmt.Fprintf(w, "replaying\t%s\n", describeReplay(r, now))

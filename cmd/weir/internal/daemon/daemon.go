@@ -131,7 +131,7 @@ func New(o Options) (*Daemon, error) {
 	}
 	d.tuner.tune(o.Config)
 	if err := d.open(o.Config); err != nil {
-		return nil, errors.Join(err, d.shutdown.release())
+		return nil, errors.Join(withSocketSettings(err), d.shutdown.release())
 	}
 	d.reloader.secrets.Set(o.Config.SecretFiles())
 	warnOfClosedSocket(&o.Config, o.Log)

@@ -71,6 +71,7 @@ func (rp *reporter) Status(owner bool) admin.Status {
 			Gaps: len(rp.retainer.retainedLoss.gapsWithin(period)),
 		}
 	}
+	st.FileSystem = rp.storage.describeFileSystem()
 	// Both stay 0 if the file system does not report them.
 	st.FreeBytes, st.DiskBytes, _ = rp.storage.data.Space()
 	// Records move from the log to quarantine and to dead letters. Looking in that order misses none.

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/wab"
@@ -30,6 +31,8 @@ type storage struct {
 	routes  config.Numbers // what the source of a record stands for
 	records *opening.Table // one for all sinks, because it limits the memory of their conversions
 	damage  account.Damage
+
+	fileSystem filesystem.Type
 }
 
 // openLog returns the cursors as they were before recovery.
@@ -41,6 +44,8 @@ func (disk *storage) openLog(cfg config.Config, admit func(int64) bool) (former 
 	if disk.wab, err = wab.Open(cfg.WAB.Dir, disk.wabOptions(cfg, admit)); err != nil {
 		return nil, service.Foreign("wab.dir", service.InUse(err, "weir", cfg.WAB.Dir))
 	}
+	disk.fileSystem = filesystem.Of(cfg.WAB.Dir)
+	service.WarnOfFileSystem(disk.unlimited, "wab.dir", disk.fileSystem)
 	disk.retainer.logDeletion(deletes)
 	if disk.data, err = disk.keepOpen(userdir.OpenPrivate(cfg.WAB.Dir)); err != nil {
 		return nil, err

@@ -260,6 +260,7 @@ function details(st) {
 	pairs("disk", [
 		["Log", `${size(st.used_bytes)} of ${size(st.max_bytes)}`],
 		["File system", st.disk_bytes ? `${size(st.free_bytes)} free of ${size(st.disk_bytes)}` : "unknown"],
+		st.file_system?.caveat ? ["Durability", `On ${st.file_system.type}, ${st.file_system.caveat}.`] : null,
 		st.retention?.since ? ["Replay", `back to ${new Date(st.retention.since).toLocaleString()}; ${size(st.retention.bytes)} retained`] : null,
 		["Dead-letter queue", `${count(st.dead_letters.final)} dead, ${count(st.dead_letters.records - st.dead_letters.final)} parked; ${size(st.dead_letters.bytes)} of ${size(st.dead_letters.max_bytes)}`],
 		["Quarantine", `${count(st.quarantine.reports)} ${st.quarantine.reports === 1 ? "report" : "reports"}, ${size(st.quarantine.kept_bytes)}`],

@@ -1,0 +1,17 @@
+//go:build linux || darwin
+
+package service
+
+import (
+	"log/slog"
+
+	"github.com/weir-agent/weir/internal/filesystem"
+)
+
+// WarnOfFileSystem logs what an ack is worth, if a sync may not be durable on the file system of the data directory.
+// key is the setting that names the directory.
+func WarnOfFileSystem(log *slog.Logger, key string, on filesystem.Type) {
+	if caveat := on.AckCaveat(); caveat != "" {
+		log.Warn("the data directory is on "+on.String()+", where "+caveat, "setting", key, "file_system", string(on))
+	}
+}

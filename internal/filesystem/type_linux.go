@@ -1,0 +1,61 @@
+package filesystem
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// typeOf prefers the table of mounts, because statfs gives all of FUSE one number, and ext2 to ext4 another.
+func typeOf(path string) (Type, error) {
+	var file unix.Stat_t
+	if err := unix.Stat(path, &file); err != nil {
+		return "", err
+	}
+	mounts, _ := os.ReadFile("/proc/self/mountinfo") // a container may lack it
+	device := fmt.Sprintf("%d:%d", unix.Major(uint64(file.Dev)), unix.Minor(uint64(file.Dev)))
+	if t := findMount(string(mounts), device); t != "" {
+		return t, nil
+	}
+	var system unix.Statfs_t
+	if err := unix.Statfs(path, &system); err != nil {
+		return "", nil // its parent may be on another file system
+	}
+	return typeOfMagic(uint32(system.Type)), nil
+}
+
+// findMount returns the type of a device in the text of mountinfo, whose format is in proc_pid_mountinfo(5).
+func findMount(mounts, device string) Type {
+	const deviceField = 2
+	for line := range strings.Lines(mounts) {
+		fields := strings.Fields(line)
+		separator := slices.Index(fields, "-")
+		if separator > deviceField && separator+1 < len(fields) && fields[deviceField] == device {
+			return printable(fields[separator+1])
+		}
+	}
+	return ""
+}
+
+// printable drops what a terminal would interpret. Whoever mounts FUSE chooses the name of its subtype.
+func printable(name string) Type {
+	return Type(strings.Map(func(r rune) rune {
+		if r <= ' ' || r > '~' {
+			return -1
+		}
+		return r
+	}, name))
+}
+
+func typeOfMagic(magic uint32) Type {
+	return map[uint32]Type{
+		unix.EXT4_SUPER_MAGIC: "ext4", unix.XFS_SUPER_MAGIC: "xfs", unix.BTRFS_SUPER_MAGIC: "btrfs",
+		unix.OVERLAYFS_SUPER_MAGIC: "overlay", unix.TMPFS_MAGIC: "tmpfs", unix.RAMFS_MAGIC: "ramfs",
+		unix.FUSE_SUPER_MAGIC: "fuse", unix.NFS_SUPER_MAGIC: "nfs", unix.CIFS_SUPER_MAGIC: "cifs",
+		unix.SMB2_SUPER_MAGIC: "smb3", unix.V9FS_MAGIC: "9p", unix.CEPH_SUPER_MAGIC: "ceph",
+		unix.MSDOS_SUPER_MAGIC: "vfat", unix.EXFAT_SUPER_MAGIC: "exfat",
+	}[magic]
+}
