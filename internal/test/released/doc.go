@@ -22,6 +22,9 @@
 //	balanced   a cursor with a tally of delivered and discarded records; from 77adef63, with its last three values
 //	retained   two retained segments, and a horizon after a deleted one
 //	forwarded  a hub with a backlog of forwarded records, its known ranges or digests, and routes of version 2
+//	spilled    a busy order key: most of its queue is in deadletter/, whose segments are gone, and the rest in the log
+//	ranged     a cursor with a finished range, which fresh_first has delivered ahead of the backlog
+//	verified   a stored request whose signature the source has verified, with the id of its event
 //	subscribed the filter that an MQTT connector has subscribed to; internal/connectors tests it
 //	history    two samples of the live page's charts
 //	broker     a queue's journal, with attempts and the ids of settled messages; later ones have a
@@ -33,7 +36,7 @@
 //
 // cmd/weir/e2e/durability/testdata/golden has one more directory for each version of a segment.
 //
-// Sockets and lock files are left out. weir.toml and data/source-file.json have placeholders such as @DIR@
+// Sockets, lock files and spares are left out. weir.toml and data/source-file.json have placeholders such as @DIR@
 // for a port, a path or an inode, which the test fills in.
 //
 // Never change a committed directory. When a format changes, add directories from the commit that changed

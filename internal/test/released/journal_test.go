@@ -45,6 +45,7 @@ const withCheckpoint2 = "0a15f698-broker"
 const (
 	ofVersion130 = "77adef63-broker"
 	ofVersion140 = "1f0a5c58-broker"
+	ofVersion150 = "123c9db8-broker"
 )
 
 func TestGoldenArrivalTimesAreRead(t *testing.T) {
@@ -63,7 +64,7 @@ func TestGoldenArrivalTimesAreRead(t *testing.T) {
 
 // A store that cannot use the checkpoint rebuilds its index, and appends a new one.
 func TestGoldenCheckpointIsUsed(t *testing.T) {
-	for _, name := range []string{withCheckpoint, withOrigins, withCheckpoint2, ofVersion130, ofVersion140} {
+	for _, name := range []string{withCheckpoint, withOrigins, withCheckpoint2, ofVersion130, ofVersion140, ofVersion150} {
 		t.Run(name, func(t *testing.T) { wantCheckpointUsed(t, name) })
 	}
 }
@@ -93,7 +94,7 @@ func wantCheckpointUsed(t *testing.T, name string) {
 func TestGoldenJournalsOpenWhole(t *testing.T) {
 	for _, name := range []string{
 		"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes, withOrigins, withCheckpoint2,
-		ofVersion130, ofVersion140,
+		ofVersion130, ofVersion140, ofVersion150,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

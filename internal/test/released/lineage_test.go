@@ -15,8 +15,21 @@ import (
 
 // A directory opens whole without its lineage too, so only this test notices if that can no longer be read.
 func TestGoldenLineagesAreRead(t *testing.T) {
+	for _, c := range []struct {
+		golden          string
+		cursors, ranges int
+	}{
+		{"9a1eee4b-named", 3, 0}, // those of the log and of two sinks
+		{"123c9db8-ranged", 1, 1},
+	} {
+		t.Run(c.golden, func(t *testing.T) { wantLineages(t, c.golden, c.cursors, c.ranges) })
+	}
+}
+
+// wantLineages checks that a directory has that many cursors, each with a lineage after that many finished ranges.
+func wantLineages(t *testing.T, golden string, wantCursors, wantRanges int) {
 	path := t.TempDir()
-	must(t, os.CopyFS(path, os.DirFS("testdata/9a1eee4b-named/data")))
+	must(t, os.CopyFS(path, os.DirFS(filepath.Join("testdata", golden, "data"))))
 	dir, err := vfs.OpenDir(path)
 	must(t, err)
 	defer dir.Close()
@@ -30,14 +43,17 @@ func TestGoldenLineagesAreRead(t *testing.T) {
 	other := segfile.Name{Number: own.Number, Run: own.Run + 1}
 
 	cursors, _ := filepath.Glob(filepath.Join(path, "shard_00", "cursor*"))
-	if len(cursors) != 3 {
-		t.Fatalf("found %q, want the cursors of the log and of two sinks", cursors)
+	if len(cursors) != wantCursors {
+		t.Fatalf("found %q, want %d cursors", cursors, wantCursors)
 	}
 	for _, name := range cursors {
 		file := cursorfile.New(dir, "shard_00/"+filepath.Base(name), instance, 0)
 		state, err := file.Load()
 		must(t, err)
 		must(t, file.Close())
+		if len(state.Finished) != wantRanges {
+			t.Errorf("%s has the finished ranges %v, want %d", file.Name, state.Finished, wantRanges)
+		}
 		if lineage.Excludes(state.Lineage, own) || !lineage.Excludes(state.Lineage, other) {
 			t.Errorf("%s has the lineage %+v, and the segment %+v", file.Name, state.Lineage, own)
 		}

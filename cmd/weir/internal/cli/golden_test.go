@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -45,12 +47,15 @@ type golden struct {
 	Names      []admin.Name
 	Inputs     map[string]string // of weir push, by its --name
 	Deliveries []delivery
+	Order      []string // the ids of the deliveries, if they share an order key
 	Replayed   []map[string]any
 	Balances   map[string]admin.Balance // by sink, after the deliveries
 }
 
-// delivery is a request that reaches the endpoint. Body is base64.
-type delivery struct{ Request, Key, Tag, Body string }
+// delivery is a request that reaches the endpoint. Body is base64, or the hash of more than largeBody bytes.
+type delivery struct{ Request, Key, Tag, Body, Event string }
+
+const largeBody = 1 << 16
 
 func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 	for _, name := range []string{
@@ -61,6 +66,8 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"77adef63-plain", "77adef63-encrypted", "77adef63-pushed", "77adef63-balanced", "77adef63-forwarded",
 		"1f0a5c58-plain", "1f0a5c58-encrypted", "1f0a5c58-named", "1f0a5c58-pushed", "1f0a5c58-balanced",
 		"1f0a5c58-forwarded", "9a1eee4b-plain", "9a1eee4b-named",
+		"123c9db8-encrypted", "123c9db8-pushed", "123c9db8-forwarded", "123c9db8-spilled", "123c9db8-ranged",
+		"123c9db8-verified",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
@@ -97,6 +104,9 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 			if got := end.deliveries(); len(owed) == 0 || !maps.Equal(got, owed) {
 				t.Errorf("delivered %v\nwant      %v", got, owed)
 			}
+			if got := end.arrivals(); want.Order != nil && !slices.Equal(got, want.Order) {
+				t.Errorf("arrived in the order %v\nwant %v", got, want.Order)
+			}
 			wantProducers(t, want)
 			if want.Head != "" { // the chain was continued, not replaced
 				output(t, "segment", "verify", "--chain", "--head", want.Head)
@@ -106,7 +116,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 }
 
 func TestGoldenRetainedSegmentsAreReplayed(t *testing.T) {
-	for _, name := range []string{"80bcba85-retained", "77adef63-retained", "1f0a5c58-retained"} {
+	for _, name := range []string{"80bcba85-retained", "77adef63-retained", "1f0a5c58-retained", "123c9db8-retained"} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
 			want := enterGolden(t, name, end.Listener.Addr().(*net.TCPAddr).Port)
@@ -189,7 +199,9 @@ func enterGolden(t *testing.T, name string, endpoint int) (want golden) {
 	must(t, os.CopyFS(dir, os.DirFS(filepath.Join(goldens, name))))
 	t.Chdir(dir)
 	t.Setenv("WEIR_CONFIG", "weir.toml")
-	t.Setenv("KEY", strings.Repeat("00112233445566778899aabbccddeeff", 2))
+	key := strings.Repeat("00112233445566778899aabbccddeeff", 2)
+	t.Setenv("KEY", key)
+	t.Setenv("SECRET", "whsec_"+base64.StdEncoding.EncodeToString([]byte(key)))
 	var followed syscall.Stat_t
 	files := []string{"weir.toml"}
 	if syscall.Stat("app.log", &followed) == nil {
@@ -260,6 +272,7 @@ type goldenEndpoint struct {
 	*httptest.Server
 	mu  sync.Mutex
 	got map[delivery]bool
+	ids []string // in the order of arrival
 }
 
 func newGoldenEndpoint(t *testing.T) *goldenEndpoint {
@@ -271,7 +284,10 @@ func newGoldenEndpoint(t *testing.T) *goldenEndpoint {
 		}
 		d := delivery{
 			Request: r.Method + " " + r.RequestURI, Key: r.Header.Get("Idempotency-Key"), Tag: r.Header.Get("X-Tag"),
-			Body: base64.StdEncoding.EncodeToString(body),
+			Body: base64.StdEncoding.EncodeToString(body), Event: r.Header.Get("Webhook-Id"),
+		}
+		if len(body) > largeBody {
+			d.Body = fmt.Sprintf("sha256:%x", sha256.Sum256(body))
 		}
 		if bytes.HasPrefix(body, []byte("unread")) { // a line of app.log that had no id yet
 			d.Key = ""
@@ -279,6 +295,7 @@ func newGoldenEndpoint(t *testing.T) *goldenEndpoint {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.got[d] = true
+		e.ids = append(e.ids, d.Key)
 	}))
 	t.Cleanup(e.Close)
 	return e
@@ -288,4 +305,10 @@ func (e *goldenEndpoint) deliveries() map[delivery]bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return maps.Clone(e.got)
+}
+
+func (e *goldenEndpoint) arrivals() []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clone(e.ids)
 }

@@ -7,6 +7,7 @@ built from COMMIT. ../doc.go describes the kinds. Never regenerate a directory t
 
 import base64
 import hashlib
+import hmac
 import http.server
 import json
 import os
@@ -22,8 +23,10 @@ import urllib.request
 from pathlib import Path
 
 KEY = "00112233445566778899aabbccddeeff" * 2  # of the encrypted directory; no secret
+SECRET = "whsec_" + base64.b64encode(KEY.encode()).decode()  # of the verified directory
+LARGE = 1 << 16  # want.json has only the hash of a longer body
 BAD = [b"bad text", b"bad \xff\xfe binary"]
-NOT_KEPT = ["*.sock*", "LOCK", "history"]  # the history is large, and has its own kind
+NOT_KEPT = ["*.sock*", "LOCK", "*.spare", "history"]  # the last two are large; the history has its own kind
 started = []
 
 
@@ -47,6 +50,8 @@ def lines(text):
 
 
 def encode(body):
+    if len(body) > LARGE:
+        return "sha256:" + hashlib.sha256(body).hexdigest()
     return base64.b64encode(body).decode()
 
 
@@ -70,6 +75,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.server.accepted.append({
                 "request": f"{self.command} {self.path}", "key": self.headers["Idempotency-Key"],
                 "tag": self.headers.get("X-Tag", ""), "body": encode(body),
+                "event": self.headers.get("Webhook-Id", ""),
             })
         self.send_response(status)
         self.send_header("Content-Length", "0")
@@ -395,6 +401,65 @@ def forwarded(w: Work) -> None:
     shutil.rmtree(w.golden / "data/identity")
 
 
+def spilled(w: Work) -> None:
+    keyed = config('compression = "zstd"\n') + "[drain]\norder_key = '{.order}'\n"
+    keyed = keyed.replace("64KiB", "4MiB")  # each segment leaves a file in progress/
+    w.configure(keyed + "request_rate_limit = 1\n")
+    p = w.weir()
+
+    def step(n: int, size: int) -> bytes:
+        return json.dumps({"order": "busy", "step": n, "text": "0" * size}).encode()
+
+    def shard() -> dict[str, int]:
+        return json.loads(w.run("weir status --json"))["sinks"][0]["shards"][0]
+    records = w.push([step(n, 200_000) for n in range(100)])  # more than the window holds
+    w.run("weir segment seal")
+    until(lambda: (now := shard()).get("spilled_records") == now["backlog_records"] > 0)
+    until(lambda: not list(w.dir.glob("data/shard_*/*.sealed")))
+    w.run("weir drain pause")
+    records += w.push([step(n, 1) for n in range(100, 103)])  # the end of the key's queue is in the log
+    stop(p)
+    owed = records[len(w.endpoint.accepted):]
+    w.configure(keyed)
+    w.finish(owed)
+    if [r["body"] for r in w.endpoint.accepted] != [encode(body) for body in owed]:
+        raise AssertionError("the release delivered the key out of order")
+    w.want["order"] = [r["key"] for r in w.endpoint.accepted]
+
+
+def ranged(w: Work) -> None:
+    fresh_first = config() + "[drain]\nfresh_first = true\nbatch_records = 2\n"
+    w.configure(fresh_first + "request_rate_limit = 2\n")
+    p = w.weir()
+    records = w.push([b"old %d" % n for n in range(20)])
+    until(lambda: json.loads(w.run("weir status --json"))["sinks"][0].get("fresh"))
+    records += w.push([b"new 1", b"new 2"])
+    until(lambda: any(r["body"] == encode(b"new 2") for r in w.endpoint.accepted))
+    w.run("weir drain pause")
+    records += w.push([b"after the range"])
+    stop(p)
+    delivered = {r["body"] for r in w.endpoint.accepted}
+    w.configure(fresh_first)
+    w.finish([body for body in records if encode(body) not in delivered])
+
+
+def verified(w: Work) -> None:
+    w.env["SECRET"] = SECRET
+    secret = 'signing_secret_env = "SECRET"\n'
+    w.configure(config() + f'format = "request"\n{secret}[source.http]\nlisten = "127.0.0.1:@PORT@"\n{secret}')
+    w.endpoint.status = down
+    p = w.weir()
+    event, now, body = "msg_golden", str(int(time.time())), b'{"type": "paid"}'
+    signature = encode(hmac.digest(KEY.encode(), f"{event}.{now}.".encode() + body, "sha256"))
+    headers = {"Webhook-Id": event, "Webhook-Timestamp": now, "Webhook-Signature": f"v1,{signature}"}
+    request = urllib.request.Request(f"http://127.0.0.1:{w.port}/hook", body, headers)
+    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60).close()
+    stop(p)
+    w.finish([body])
+    if w.want["deliveries"][0]["event"] != event:
+        raise AssertionError("the release did not keep the id of the event")
+
+
 def subscribed(w: Work) -> None:
     (w.dir / "mosquitto.conf").write_text(f"listener {w.port} 127.0.0.1\nallow_anonymous true\n")
     started.append(subprocess.Popen(["mosquitto", "-c", w.dir / "mosquitto.conf"], stderr=subprocess.DEVNULL))
@@ -505,7 +570,8 @@ def connected(w: Work) -> None:
 def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
-    known = {f.__name__: f for f in (*makers, balanced, retained, forwarded, subscribed, connected)}
+    later = (balanced, retained, forwarded, spilled, ranged, verified, subscribed, connected)
+    known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
         golden.mkdir()
