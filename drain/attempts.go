@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/pace"
@@ -53,7 +54,7 @@ func (a *attempts) finish(p *subBatch, v send.Result) (forPace pace.Failure) {
 	}
 	left := []*subBatch{p.part(p.Pick(v.Untried))}
 	if len(v.Isolated) > 0 {
-		left = append(left, p.toStore(v.Isolated, v, false))
+		left = append(left, p.toStore(v.Isolated, v, deadletter.Dead))
 		forPace = pace.BadRecord
 	}
 	for _, f := range v.Failures {
@@ -91,7 +92,7 @@ func (a *attempts) failed(sent *subBatch, f send.Failure, v send.Result) ([]*sub
 	case blame.Bisect:
 		return p.bisect(p.Len() == sent.Len()), forPace
 	case blame.Park:
-		parked := sent.toStore(f.Records[:verdict.Parked], v, true)
+		parked := sent.toStore(f.Records[:verdict.Parked], v, deadletter.Failed)
 		return []*subBatch{parked, p.part(p.Slice(verdict.Parked, p.Len()))}, forPace
 	}
 	return []*subBatch{p}, forPace

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/internal/order"
@@ -95,7 +94,7 @@ func (b *busyKeys) moveReady(p *subBatch, now time.Time) {
 	p.lane.CancelProbe()
 	long := p.part(p.Filter(func(i int) bool { return b.long[p.Keys[i]] }))
 	others := p.part(p.Filter(func(i int) bool { return !b.long[p.Keys[i]] }))
-	w.outbox.replace(p, long.toSpill(deadletter.BacklogReason, 0, now), others)
+	w.outbox.replace(p, long.toSpill(now), others)
 	for _, key := range long.Keys {
 		delete(b.long, key)
 	}

@@ -105,6 +105,6 @@ func (b *bypass) spill(passed []*subBatch, after time.Duration, now time.Time) {
 		failure := l.LastFailure()
 		reason := "waits so that other tenants and signals can pass: " +
 			cmp.Or(failure.Reason, "earlier records are parked")
-		b.pending.outbox.replace(p, p.toSpill(reason, failure.Status, now))
+		b.pending.outbox.replace(p, p.toBlocked(reason, failure.Status, now))
 	}
 }

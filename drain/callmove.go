@@ -3,7 +3,6 @@ package drain
 import (
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
 )
@@ -22,7 +21,7 @@ type callMover struct {
 func (m *callMover) move(p *subBatch, now time.Time) {
 	var early *send.Result // the result, if it comes before the end of the write
 	p.move = &callMove{ended: func(v send.Result) { early = &v }}
-	spill := p.toSpill(deadletter.BacklogReason, 0, now)
+	spill := p.toSpill(now)
 	m.loop.Background(func() error { return m.writer.write(spill) }, func(err error) {
 		if err == nil {
 			m.handOver(p, spill)

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/retry"
@@ -114,10 +113,7 @@ func (k *keySpiller) sortOut(now time.Time) (groups []spillGroup, keysOf map[spi
 // spill moves the oldest blocked records of those keys to the store.
 func (k *keySpiller) spill(group spillGroup, ids []order.ID, now time.Time) {
 	w := k.pending
-	room, reason := k.writer.roomToSpill(), "waits for an earlier record with the same order key"
-	if group.backlog {
-		reason = deadletter.BacklogReason
-	}
+	room := k.writer.roomToSpill()
 	mayStayInLog := group.backlog && !group.awaited
 	if mayStayInLog {
 		room = k.writer.roomForBacklog()
@@ -139,8 +135,13 @@ func (k *keySpiller) spill(group spillGroup, ids []order.ID, now time.Time) {
 		k.noRoom = state.lackedRoom && p.Len() == 0
 	}
 	w.outbox.add(p)
-	if p.Len() > 0 && !w.expire(p, now) {
-		w.outbox.replace(p, p.toSpill(reason, 0, now))
+	if p.Len() == 0 || w.expire(p, now) {
+		return
+	}
+	if group.backlog {
+		w.outbox.replace(p, p.toSpill(now))
+	} else {
+		w.outbox.replace(p, p.toBlocked("waits for an earlier record with the same order key", 0, now))
 	}
 }
 

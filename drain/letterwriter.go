@@ -152,7 +152,7 @@ func (w *letterWriter) ackStored(p *subBatch) {
 		w.pending.tracker.SaveSoon() // until then, a crash leaves them in both the log and the store
 	}
 	w.pending.ack(tally.Passed, p.lane, p.List)
-	if p.letters[0].IsBacklog() { // the retry queue counts what becomes of them
+	if p.letters[0].Kind() == deadletter.Spilled { // the retry queue counts what becomes of them
 		return
 	}
 	w.meter.countFinal(p.letters...)
@@ -190,7 +190,7 @@ func (w *letterWriter) resendOverflow(now time.Time) time.Time {
 		if isBeingResent := p.overflowed && p.stage != overflow; isBeingResent {
 			return time.Time{}
 		}
-		isCandidate := p.stage == overflow && p.letters[0].Parked
+		isCandidate := p.stage == overflow && p.letters[0].Kind() == deadletter.Failed
 		if isCandidate && (oldest == nil || p.failedAt.Before(oldest.failedAt)) {
 			oldest = p
 		}

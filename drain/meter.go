@@ -94,7 +94,7 @@ func (m *meter) DeadLettered(letters []deadletter.Letter) {
 	if len(letters) == 0 {
 		return
 	}
-	parked := letters[0].Parked
+	parked := letters[0].Kind() != deadletter.Dead
 	m.update(func(st *ShardStats) {
 		st.DeadLettered += uint64(len(letters))
 		if parked {
@@ -114,7 +114,7 @@ func (m *meter) DeadLettered(letters []deadletter.Letter) {
 func (m *meter) countFinal(letters ...deadletter.Letter) {
 	m.update(func(st *ShardStats) {
 		for i := range letters {
-			if !letters[i].Parked {
+			if letters[i].Kind() == deadletter.Dead {
 				st.Final++
 			}
 		}

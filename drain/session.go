@@ -68,10 +68,7 @@ func runSession(ctx context.Context, c sessionConfig, w send.Worker) error {
 // newSession builds the parts from the bottom up. Each gets only parts that were built before it.
 func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session {
 	router, pacer := c.sender.Router, c.sender.Pacer
-	waitingLetters := func() int {
-		st := c.store.Stats()
-		return int(st.Parked + st.Requeued)
-	}
+	waitingLetters := func() int { return int(retry.Waiting(c.store.Stats())) }
 	s := &session{config: c, loop: loop, batches: make(chan func())}
 	s.pending = &pending{
 		tracker: window.NewTracker(at),

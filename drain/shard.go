@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -87,7 +86,7 @@ func (m retryMeter) DeadLettered(final []deadletter.Letter) {
 func (m retryMeter) Delivered(letters []deadletter.Letter, now time.Time) {
 	for i := range letters {
 		counter := m.meter
-		if retry.IsBacklog(&letters[i]) {
+		if letters[i].Kind() == deadletter.Spilled {
 			counter = m.meterOf(letters[i].Shard)
 		}
 		counter.Delivered([]record.Record{letters[i].Record}, now)
@@ -102,7 +101,7 @@ func (m retryMeter) Expired(letters []deadletter.Letter) {
 
 func (m retryMeter) LeftBacklog(failed deadletter.Letter) {
 	counter := m.meterOf(failed.Shard)
-	if failed.Parked {
+	if failed.Kind() != deadletter.Dead {
 		counter.DeadLettered([]deadletter.Letter{failed})
 		return
 	}

@@ -103,7 +103,7 @@ func (p *subBatch) untried() bool { return p.stage == ready && !p.hasFailed() }
 func (p *subBatch) hasFailed() bool { return !p.failedAt.IsZero() }
 
 // spilling reports whether p is on its way to the store only to make way for other records.
-func (p *subBatch) spilling() bool { return p.stage == storing && retry.IsSpilled(&p.letters[0]) }
+func (p *subBatch) spilling() bool { return p.stage == storing && retry.MadeWay(&p.letters[0]) }
 
 // cut returns a sub-batch with some of p's records, in another stage. If that is all of them, it keeps the key.
 func (p *subBatch) cut(records source.List, to stage, letters []deadletter.Letter) *subBatch {
@@ -180,24 +180,32 @@ func (p *subBatch) letter(i int, o sinks.Outcome, now time.Time) deadletter.Lett
 }
 
 // toStore returns a sub-batch that takes some records of p, whose call had the result v, to the dead-letter store.
-func (p *subBatch) toStore(indexes []int, v send.Result, parked bool) *subBatch {
+func (p *subBatch) toStore(indexes []int, v send.Result, kind deadletter.Kind) *subBatch {
 	letters := make([]deadletter.Letter, len(indexes))
 	for k, i := range indexes {
-		letters[k] = p.letter(i, v.Outcomes[i], v.Ended)
-		letters[k].Parked = parked
+		letters[k] = p.letter(i, v.Outcomes[i], v.Ended).As(kind)
 	}
 	q := p.cut(p.Pick(indexes), storing, letters)
 	q.failedAt = v.Ended
 	return q
 }
 
-// toSpill returns a sub-batch that takes all of p to the store. Its letters have no attempts; see retry.IsSpilled.
-func (p *subBatch) toSpill(reason string, status int, now time.Time) *subBatch {
+// toSpill returns a sub-batch that takes all of p to the store, as the backlog of a busy key.
+func (p *subBatch) toSpill(now time.Time) *subBatch {
+	return p.toUntried(deadletter.Letter{Died: now}.As(deadletter.Spilled))
+}
+
+// toBlocked is like toSpill for records that wait for the failure of others.
+func (p *subBatch) toBlocked(reason string, status int, now time.Time) *subBatch {
+	return p.toUntried(deadletter.Letter{Reason: reason, Status: status, Died: now}.As(deadletter.Blocked))
+}
+
+func (p *subBatch) toUntried(model deadletter.Letter) *subBatch {
 	letters := make([]deadletter.Letter, p.Len())
 	for i, r := range p.Records {
-		letters[i] = deadletter.Letter{
-			Record: r, Shard: p.Shard, Reason: reason, Status: status, Died: now, Parked: true,
-		}
+		letters[i] = model
+		letters[i].Record = r
+		letters[i].Shard = p.Shard
 	}
 	return p.cut(p.List, storing, letters)
 }

@@ -125,14 +125,12 @@ type Store struct {
 	mu         sync.Mutex // never held during I/O
 	closed     bool
 	index      map[key]entry
-	files      []*file           // sorted by number; excludes *.damaged files
-	used       int64             // bytes that count against MaxBytes
-	maxBytes   int64             // Options.MaxBytes, until SetMaxBytes is called
-	requeued   int               // number of requeued letters
-	parked     int               // number of parked letters
-	backlogs   map[int32]Backlog // by shard
-	version    uint64            // incremented by each requeue
-	changed    event.Event       // fires on requeue and on Close
+	files      []*file // sorted by number; excludes *.damaged files
+	maxBytes   int64   // Options.MaxBytes, until SetMaxBytes is called
+	total      amounts // of the letters in the index
+	byShard    map[int32]*amounts
+	version    uint64      // incremented by each requeue
+	changed    event.Event // fires on requeue and on Close
 	damages    int
 	iterators  int    // iterations in progress
 	rewriteTo  uint64 // files up to this number are compacted whatever their garbage
@@ -146,13 +144,13 @@ func keyOf(id record.ID) key { return key(id[:16]) }
 
 // entry locates the live letter for an id.
 type entry struct {
-	file    uint64 // file number
-	died    int64  // Unix nanoseconds
-	at      uint32 // index of its first record in the file
-	bytes   uint32 // size in the file
-	shard   int32
-	wait    wait
-	backlog bool // see Letter.IsBacklog
+	file  uint64 // file number
+	died  int64  // Unix nanoseconds
+	at    uint32 // index of its first record in the file
+	bytes uint32 // size in the file
+	shard int32
+	wait  wait
+	kind  Kind
 }
 
 // charge returns how many bytes the letter counts against MaxBytes.
@@ -187,7 +185,7 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if err := s.load(); err != nil {
 		return nil, errors.Join(err, s.release())
 	}
-	if s.requeued > 0 {
+	if s.total[Requeued].Letters > 0 {
 		s.version = 1
 	}
 	return s, nil
@@ -243,7 +241,7 @@ func (s *Store) SetMaxBytes(n int64) {
 	s.maxBytes = cmp.Or(n, defaultMaxBytes)
 }
 
-// Stats is a snapshot of a store.
+// Stats is a snapshot of a store. Its counts of letters overlap; those of the method Of do not.
 type Stats struct {
 	Letters  int64
 	Requeued int64 // letters that are requeued
@@ -257,21 +255,19 @@ type Stats struct {
 	// CleanError is the error that disabled compaction for this run, or nil.
 	CleanError error
 	Backlog    Backlog
+
+	byKind amounts
 }
 
 // Stats returns a snapshot of the store's state. It does no I/O.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	all := s.total.of(everyKind()...)
 	st := Stats{
-		Letters: int64(len(s.index)), Requeued: int64(s.requeued), Bytes: s.used, MaxBytes: s.maxBytes,
-		Parked: int64(s.parked), Files: len(s.files), Damages: s.damages,
-		CleanError: s.compactErr,
-	}
-	for _, b := range s.backlogs {
-		st.Backlog.Letters += b.Letters
-		st.Backlog.Bytes += b.Bytes
-		st.Backlog.Charged += b.Charged
+		Letters: all.Letters, Bytes: all.Charged, MaxBytes: s.maxBytes, byKind: s.total,
+		Requeued: s.total[Requeued].Letters, Parked: s.total.of(Failed, Blocked, Spilled).Letters,
+		Backlog: backlogOf(s.total[Spilled]), Files: len(s.files), Damages: s.damages, CleanError: s.compactErr,
 	}
 	for _, f := range s.files {
 		st.FileBytes += f.size

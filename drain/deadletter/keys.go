@@ -12,7 +12,7 @@ func (s *Store) Reread(ctx context.Context) error {
 		return err
 	}
 	defer s.endWrite()
-	fresh := &Store{fs: s.fs, opts: s.opts, index: map[key]entry{}, backlogs: map[int32]Backlog{}}
+	fresh := &Store{fs: s.fs, opts: s.opts, index: map[key]entry{}, byShard: map[int32]*amounts{}}
 	s.mu.Lock()
 	locked := slices.ContainsFunc(s.files, func(f *file) bool { return f.locked })
 	for _, f := range s.files { // with the known sizes: what follows a failed sync is not durable
@@ -32,9 +32,9 @@ func (s *Store) Reread(ctx context.Context) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.index, s.files, s.used, s.damages = fresh.index, fresh.files, fresh.used, fresh.damages
-	s.requeued, s.parked = fresh.requeued, fresh.parked
-	s.backlogs = fresh.backlogs
+	s.index, s.files, s.damages = fresh.index, fresh.files, fresh.damages
+	s.total = fresh.total
+	s.byShard = fresh.byShard
 	s.version++
 	s.changed.Broadcast()
 	return nil

@@ -26,7 +26,7 @@ func (s *Store) List() iter.Seq2[Letter, error] {
 
 // Requeued is like List, but yields only requeued letters.
 func (s *Store) Requeued() iter.Seq2[Letter, error] {
-	return s.each(func(f *file) bool { return s.requeued > 0 && f.live > 0 },
+	return s.each(func(f *file) bool { return s.total[Requeued].Letters > 0 && f.live > 0 },
 		func(e entry) bool { return e.wait == requeued })
 }
 

@@ -29,8 +29,9 @@ func (s *Store) load() error {
 }
 
 func (s *Store) loadOnce() error {
-	s.index, s.files, s.used, s.requeued, s.parked, s.damages = map[key]entry{}, nil, 0, 0, 0, 0
-	s.backlogs = map[int32]Backlog{}
+	s.index, s.files, s.damages = map[key]entry{}, nil, 0
+	s.total = amounts{}
+	s.byShard = map[int32]*amounts{}
 	entries, err := s.fs.ReadDir(".")
 	if err != nil {
 		return fmt.Errorf("deadletter: list the store: %w", err)
@@ -150,14 +151,12 @@ func (s *Store) putLocked(f *file, at uint32, l *Letter) {
 	s.dropLocked(l.ID)
 	e := entry{
 		file: f.number, at: at, bytes: uint32(letterBytes(l)),
-		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l), backlog: l.IsBacklog(),
+		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l), kind: l.Kind(),
 	}
 	s.index[keyOf(l.ID)] = e
 	f.live++
 	f.bytes += int64(e.bytes)
-	s.used += e.charge()
-	s.countBacklogLocked(e, 1)
-	s.countLocked(e.wait, 1)
+	s.countLocked(e, 1)
 }
 
 // dropLocked removes id from the index, if present. The caller holds mu.
@@ -167,12 +166,10 @@ func (s *Store) dropLocked(id [32]byte) {
 		return
 	}
 	delete(s.index, keyOf(id))
-	s.used -= e.charge()
-	s.countBacklogLocked(e, -1)
 	f := s.fileLocked(e.file)
 	f.live--
 	f.bytes -= int64(e.bytes)
-	s.countLocked(e.wait, -1)
+	s.countLocked(e, -1)
 }
 
 // requeueLocked flags id as requeued in the index, if present. The caller holds mu.
@@ -181,12 +178,11 @@ func (s *Store) requeueLocked(id [32]byte) {
 	if !ok {
 		return
 	}
-	s.countLocked(e.wait, -1)
-	s.countBacklogLocked(e, -1)
-	e.backlog = false
+	s.countLocked(e, -1)
+	e.kind = Requeued
 	e.wait = requeued
 	s.index[keyOf(id)] = e
-	s.countLocked(e.wait, 1)
+	s.countLocked(e, 1)
 }
 
 // handleOf returns a read handle for f and a function that releases it.

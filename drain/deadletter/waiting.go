@@ -40,16 +40,6 @@ func (l Letter) State() string {
 	return [...]string{final: "final", requeued: "requeued", parked: "parked"}[min(waitOf(&l), parked)]
 }
 
-// countLocked adds n to the number of letters in state w. The caller holds mu.
-func (s *Store) countLocked(w wait, n int) {
-	switch {
-	case w == requeued:
-		s.requeued += n
-	case w >= parked:
-		s.parked += n
-	}
-}
-
 // Ref refers to a letter. Refs are comparable.
 type Ref struct{ key key }
 
@@ -61,7 +51,7 @@ func RefOf(id record.ID) Ref { return Ref{keyOf(id)} }
 func (s *Store) Waiting(want func(Ref, *Letter) bool) []Ref {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.requeued+s.parked == 0 {
+	if s.total.of(Requeued, Failed, Blocked, Spilled).Letters == 0 {
 		return nil
 	}
 	var refs []Ref
@@ -86,6 +76,11 @@ func (s *Store) Waiting(want func(Ref, *Letter) bool) []Ref {
 // and fit into maxBytes. It returns one element for each. The element is nil if the letter has left
 // the store, is final or cannot be read; in the last case the error says why.
 func (s *Store) ReadWaiting(refs []Ref, maxBytes int) ([]*Letter, error) {
+	return s.read(refs, maxBytes, func(e entry) bool { return e.kind != Dead })
+}
+
+// read is like ReadWaiting for the letters that want selects.
+func (s *Store) read(refs []Ref, maxBytes int, want func(entry) bool) ([]*Letter, error) {
 	var letters []*Letter
 	resume := s.suspendCompaction()
 	defer resume()
@@ -97,7 +92,7 @@ func (s *Store) ReadWaiting(refs []Ref, maxBytes int) ([]*Letter, error) {
 	var shard int32
 	s.mu.Lock()
 	for i, r := range refs {
-		if e, ok := s.index[r.key]; ok && e.wait != final {
+		if e, ok := s.index[r.key]; ok && want(e) {
 			if maxBytes -= int(e.bytes); len(wanted) > 0 && (maxBytes < 0 || e.shard != shard) {
 				break
 			}
@@ -118,7 +113,7 @@ func (s *Store) ReadWaiting(refs []Ref, maxBytes int) ([]*Letter, error) {
 	isWanted := func(f *file) bool { return files[f.number] != nil }
 	for f, size := s.nextFile(0, isWanted); f != nil; f, size = s.nextFile(f.number, isWanted) {
 		in := files[f.number]
-		s.eachIn(f, size, in.first, func(e entry) bool { return e.wait != final }, func(l Letter, err error) bool {
+		s.eachIn(f, size, in.first, want, func(l Letter, err error) bool {
 			failed = cmp.Or(failed, err)
 			if i, ok := wanted[keyOf(l.ID)]; ok && err == nil {
 				letters[i] = &l

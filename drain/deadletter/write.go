@@ -116,7 +116,7 @@ func (s *Store) addAllLocked(letters []*Letter, capped bool) error {
 // fits returns how many of the letters fit within MaxBytes.
 func (s *Store) fits(letters []*Letter) int {
 	s.mu.Lock()
-	used, limit := s.used, s.maxBytes
+	used, limit := s.total.of(everyKind()...).Charged, s.maxBytes
 	s.mu.Unlock()
 	for i, l := range letters {
 		if used += max(letterBytes(l), minLetterBytes); used > limit {

@@ -24,11 +24,20 @@ func (c attempt) batch() (batch source.List) {
 	return batch
 }
 
-// failedLetter counts an attempt at letter i, and returns it as a final letter with its outcome.
-func (c attempt) failedLetter(i int, v send.Result) deadletter.Letter {
+// failedLetter counts an attempt at letter i of c, and returns it as a dead letter with its outcome.
+func (x *index) failedLetter(c attempt, i int, v send.Result) deadletter.Letter {
 	was, o := c.letters[i], v.Outcomes[i]
-	was.Attempts++
+	unstored := x.letters[c.entries[i].Key].unstored + 1
+	x.setUnstored(c.entries[i].Key, unstored)
 	return deadletter.Letter{
-		Record: was.Record, Shard: was.Shard, Reason: o.Reason, Status: o.Status, Attempts: was.Attempts, Died: v.Ended,
+		Record: was.Record, Shard: was.Shard, Reason: o.Reason, Status: o.Status, Attempts: was.Attempts + unstored,
+		Died: v.Ended,
+	}
+}
+
+func (x *index) setUnstored(ref deadletter.Ref, attempts int) {
+	if letter, known := x.letters[ref]; known {
+		letter.unstored = attempts
+		x.letters[ref] = letter
 	}
 }

@@ -18,7 +18,7 @@ const discardedAtOnce = 16 << 10
 func (q *Queue) Discard(ctx context.Context, shards Shards, keepBytes int64) (map[int]uint64, error) {
 	letters := map[int]uint64{}
 	for {
-		backlog := q.store.Stats().Backlog
+		backlog := q.store.Stats().Of(deadletter.Spilled)
 		if backlog.Bytes <= keepBytes {
 			return letters, nil
 		}
@@ -41,7 +41,7 @@ func (q *Queue) oldestBacklog(n int) (oldest map[int][]record.Coordinate, failed
 	oldest = map[int][]record.Coordinate{}
 	for letter, err := range q.store.List() {
 		failed = cmp.Or(failed, err)
-		if err == nil && letter.IsBacklog() && !q.isFinished(letter.ID) {
+		if err == nil && letter.Kind() == deadletter.Spilled && !q.isFinished(letter.ID) {
 			oldest[letter.Shard] = append(oldest[letter.Shard], letter.Coordinate)
 			n--
 		}

@@ -56,7 +56,7 @@ func (d *disk) state(now time.Time) send.State {
 		return send.Delivering
 	case d.busy || scanIsDue:
 		// The schedule may not know all of these letters yet.
-		if store := d.store.Stats(); store.Requeued+store.Parked > 0 {
+		if Waiting(d.store.Stats()) > 0 {
 			return send.Delivering
 		}
 	}

@@ -30,6 +30,7 @@ type scheduled struct {
 	at       order.Position // in that key queue
 	failures *failures      // in a lane with keys; nil if it has not failed since it was scheduled
 	finished bool           // it has left its key queue, and its removal is yet to be written
+	unstored int            // failed attempts that its letter does not count yet
 }
 
 // failures is how a letter in a lane with keys has been failing.
@@ -83,14 +84,14 @@ func (x *index) add(of route.Stream, letters []deadletter.Letter, keys []order.I
 			continue
 		}
 		w := waitingOf(letter, of.Rule, now)
-		if _, known := x.letters[w.ref]; known || !letter.Parked {
+		if _, known := x.letters[w.ref]; known || letter.Kind() == deadletter.Dead {
 			continue
 		}
 		e := x.newEntry(l, w, key, placeOf(letter))
 		if letter.Died.Before(now) {
 			e.Failed = letter.Died // with its monotonic clock reading
 		}
-		if IsBacklog(letter) { // nothing has failed, so calls need not start small
+		if letter.Kind() == deadletter.Spilled { // nothing has failed, so calls need not start small
 			l.size = anySize
 		}
 		switch {
@@ -108,7 +109,7 @@ func (x *index) add(of route.Stream, letters []deadletter.Letter, keys []order.I
 func (x *index) join(l *lane, key order.ID, letter *deadletter.Letter, now time.Time) bool {
 	at := placeOf(letter)
 	l.byKey.Add(key, at, keyedOf(x.keys, letter, l.stream.Rule, now))
-	if IsSpilled(letter) && l.keys.names[key] == "" {
+	if MadeWay(letter) && l.keys.names[key] == "" {
 		l.keys.names[key] = x.keys.Name(&letter.Record, letter.Shard)
 	}
 	known := l.byKey.Find(key, at)

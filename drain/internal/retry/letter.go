@@ -12,11 +12,16 @@ import (
 	"github.com/weir-agent/weir/wab/segfile"
 )
 
-// IsSpilled tells a letter that only made way for other records from one that was parked for its own failures.
-func IsSpilled(l *deadletter.Letter) bool { return l.Parked && l.Attempts == 0 }
+// MadeWay tells a letter that only made way for other records from one that was parked for its own failures.
+func MadeWay(l *deadletter.Letter) bool {
+	kind := l.Kind()
+	return kind == deadletter.Blocked || kind == deadletter.Spilled
+}
 
-// IsBacklog is like deadletter.Letter.IsBacklog, and disregards attempts that have not been stored.
-func IsBacklog(l *deadletter.Letter) bool { return l.Parked && l.Reason == deadletter.BacklogReason }
+// Waiting counts the letters that the queue sends.
+func Waiting(st deadletter.Stats) int64 {
+	return st.Of(deadletter.Requeued, deadletter.Failed, deadletter.Blocked, deadletter.Spilled).Letters
+}
 
 // waitingLetter is what the schedule needs to know of a letter.
 type waitingLetter struct {
@@ -34,10 +39,13 @@ func waitingOf(l *deadletter.Letter, rule order.Rule, now time.Time) waitingLett
 		strikes: uint8(l.Strikes),
 		inOrder: l.Attempts == 0 && rule.Sequential(), // spilled, even if it was requeued since
 	}
-	if l.Requeued {
+	switch l.Kind() {
+	case deadletter.Requeued:
 		w.reason = schedule.Requeued
-	} else if IsSpilled(l) {
+	case deadletter.Blocked, deadletter.Spilled:
 		w.reason = schedule.Spilled
+	case deadletter.Failed, deadletter.Dead:
+		w.reason = schedule.Suspect
 	}
 	return w
 }
@@ -79,12 +87,12 @@ func placeOf(l *deadletter.Letter) order.Position {
 
 // blocksKey reports whether a letter blocks later records with its key.
 func blocksKey(l *deadletter.Letter, rule order.Rule) bool {
-	return l.Parked || l.Requeued || rule.Patience == order.Unlimited
+	return l.Kind() != deadletter.Dead || rule.Patience == order.Unlimited
 }
 
 func keyedOf(keys *route.Keys, l *deadletter.Letter, rule order.Rule, now time.Time) keyedLetter {
 	keyed := keyedLetter{waitingLetter: waitingOf(l, rule, now), id: l.ID, appended: l.Appended.UnixNano()}
-	if !l.Parked && !l.Requeued {
+	if l.Kind() == deadletter.Dead {
 		keyed.state = final
 	}
 	if l.Attempts > 0 || keyed.state == final {

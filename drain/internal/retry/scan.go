@@ -81,7 +81,7 @@ func (d *disk) scanLater(now time.Time) {
 // Each block is in the order of the log.
 func (d *disk) listWaiting(now time.Time) (found scanResult, keyed []scannedKeyed, failed error) {
 	router, store := d.sender.Router, d.store.Stats()
-	missing := store.Requeued + store.Parked
+	missing := Waiting(store)
 	finalsBlock := router.Plan.FinalsBlockKeys()
 	if finalsBlock {
 		missing = store.Letters
@@ -96,7 +96,7 @@ func (d *disk) listWaiting(now time.Time) (found scanResult, keyed []scannedKeye
 			return nil, nil, nil
 		}
 		failed = cmp.Or(failed, err)
-		isWaiting := l.Parked || l.Requeued
+		isWaiting := l.Kind() != deadletter.Dead
 		if err != nil || !isWaiting && !finalsBlock {
 			continue
 		}

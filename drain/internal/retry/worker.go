@@ -157,7 +157,7 @@ func (w *worker) due(l *lane, n int, now time.Time) ([]*entry, time.Time) {
 // expire gives up the letters that are backlog and too old, and reports whether there were any.
 func (w *worker) expire(l *lane, entries []*entry, letters []*deadletter.Letter, now time.Time) (expired bool) {
 	for i, letter := range letters {
-		if IsBacklog(letter) && w.expiry.Expired(&letter.Record, now) {
+		if letter.Kind() == deadletter.Spilled && w.expiry.Expired(&letter.Record, now) {
 			l.queue.Remove(entries[i])
 			w.disk.expired(entries[i], *letter, now)
 			expired = true
@@ -181,7 +181,7 @@ func (w *worker) finish(c attempt, v send.Result) (forPace pace.Failure) {
 	l.queue.Return(source.Pick(c.entries, v.Untried))
 	for _, i := range v.Isolated {
 		l.queue.Remove(c.entries[i])
-		letter := c.failedLetter(i, v)
+		letter := w.index.failedLetter(c, i, v)
 		w.keys.noteFailure(&letter)
 		w.replace(c.letters[i], letter)
 	}
@@ -222,10 +222,11 @@ func (w *worker) accepted(c attempt, v send.Result) {
 
 // replace has a letter stored with its failure.
 func (w *worker) replace(was *deadletter.Letter, failed deadletter.Letter) {
-	if IsBacklog(was) {
+	if was.Kind() == deadletter.Spilled {
 		w.reporter.LeftBacklog(failed)
-		was.Reason = failed.Reason
 	}
+	was.Attempts = failed.Attempts // the cached letter may be sent again before the write ends
+	w.index.setUnstored(deadletter.RefOf(was.ID), 0)
 	w.disk.changes.refused = append(w.disk.changes.refused, failed)
 }
 
@@ -265,17 +266,18 @@ func (w *worker) failed(c attempt, f send.Failure, v send.Result) {
 	changes := &w.disk.changes
 	for _, i := range f.Records {
 		e := c.entries[i]
-		if w.turns.mayBeTransient(e, IsBacklog(c.letters[i]), f, v) {
+		isSpilled := c.letters[i].Kind() == deadletter.Spilled
+		if w.turns.mayBeTransient(e, isSpilled, f, v) {
 			l.queue.Return([]*entry{e})
 			w.turns.pause(l, e, v)
 			continue
 		}
-		letter := c.failedLetter(i, v)
+		letter := w.index.failedLetter(c, i, v)
 		w.keys.noteFailure(&letter)
 		e.LongestPause = w.keys.longestPause(l, e)
 		switch l.queue.Failed(e, facts) {
 		case schedule.Updated:
-			letter.Parked = true
+			letter = letter.As(deadletter.Failed)
 			letter.Strikes = e.Strikes
 			w.replace(c.letters[i], letter)
 		case schedule.Final:

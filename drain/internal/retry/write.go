@@ -97,7 +97,7 @@ func (d *disk) written(c letterChanges, now time.Time) {
 		}
 	}
 
-	dead := slices.DeleteFunc(c.refused, func(l deadletter.Letter) bool { return l.Parked })
+	dead := slices.DeleteFunc(c.refused, func(l deadletter.Letter) bool { return l.Kind() != deadletter.Dead })
 	for i := range dead {
 		d.keys.leave(deadletter.RefOf(dead[i].ID), final)
 	}
