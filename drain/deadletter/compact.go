@@ -1,33 +1,62 @@
 package deadletter
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
+	"time"
 )
 
 // maxCopiedFiles is the most files that compaction copies after one change to the store.
 const maxCopiedFiles = 4
 
-// compactLocked reclaims space from the oldest files. The caller holds writeLock.
-func (s *Store) compactLocked() error {
-	moved := 0
-	for {
-		f := s.nextToCompact()
-		if f == nil || f.live > 0 && moved == maxCopiedFiles {
-			return nil
-		}
+// The pause before a failed copy is tried again doubles within these bounds. Each attempt reads a whole file.
+const minCopyPause, maxCopyPause = time.Second, time.Minute
+
+// Compact does what each change of the store does besides: it frees the space of removed letters, and restores the
+// reserve for a full disk. Call it now and then, because the last change may have failed to. It does no I/O unless
+// there is such work. It returns what still fails.
+func (s *Store) Compact(ctx context.Context) error {
+	if err := s.beginWrite(ctx); err != nil {
+		return err
+	}
+	defer func() { <-s.writeLock }()
+	s.compactLocked()
+	return errors.Join(s.Stats().CleanError, s.resizeReserveLocked(s.reserveFor(nil)))
+}
+
+// compactLocked reclaims space from the oldest files, and keeps the outcome for Stats. The caller holds writeLock.
+func (s *Store) compactLocked() {
+	copied := 0
+	for f := s.nextToCompact(); f != nil; f = s.nextToCompact() {
 		if f.live > 0 {
-			moved++
-			if err := s.copyLiveLocked(f); err != nil {
-				return err
+			if copied == maxCopiedFiles || s.opts.Now().Before(s.copyAt) {
+				return
 			}
+			copied++
 		}
-		if err := s.removeFileLocked(f); err != nil {
-			return err
+		err := s.compactFileLocked(f)
+		s.mu.Lock()
+		s.compactErr = err
+		s.mu.Unlock()
+		if err != nil {
+			return
 		}
 	}
+}
+
+func (s *Store) compactFileLocked(f *file) error {
+	if f.live > 0 {
+		if err := s.copyLiveLocked(f); err != nil {
+			s.copyPause = min(max(2*s.copyPause, minCopyPause), maxCopyPause)
+			s.copyAt = s.opts.Now().Add(s.copyPause)
+			return err
+		}
+		s.copyPause = 0
+	}
+	return s.removeFileLocked(f)
 }
 
 // removeEmptyLocked removes the oldest files up to the first with a live letter. The caller holds
@@ -48,7 +77,7 @@ func (s *Store) nextToCompact() *file {
 	defer s.mu.Unlock()
 	// Marks for the letters in a file that is passed by get lost, so those letters may come back.
 	i := slices.IndexFunc(s.files, func(f *file) bool { return !f.opaque })
-	if s.iterators > 0 || s.compactErr != nil || i < 0 || s.files[i].readFailed ||
+	if s.iterators > 0 || i < 0 || s.files[i].readFailed ||
 		s.out != nil && s.files[i] == s.out.file {
 		return nil
 	}
@@ -71,8 +100,13 @@ func (s *Store) copyLiveLocked(f *file) error {
 	var letters []*Letter
 	var bytes int64
 	var failed error
+	// One old letter can keep all later files from being removed. But the marks must not lose their space.
+	where := onlyFreeSpace
+	if f.bytes <= s.reserveLeftLocked()/2 {
+		where = alsoTheReserve
+	}
 	flush := func() bool {
-		failed = s.addAllLocked(letters, false)
+		failed = s.addAllLocked(letters, false, where)
 		letters, bytes = letters[:0], 0
 		return failed == nil
 	}

@@ -19,6 +19,8 @@ type ledger struct {
 	s       *Store
 	added   map[record.ID]Letter
 	removed map[record.ID]bool // false if the removal failed and may or may not have taken effect
+
+	cleanFailed bool // after some step; a later one may have succeeded
 }
 
 // work runs every kind of mutation, stopping at the first error.
@@ -64,6 +66,7 @@ func (l *ledger) work() error {
 		if err := step(); err != nil {
 			return err
 		}
+		l.cleanFailed = l.cleanFailed || l.s.Stats().CleanError != nil
 	}
 	return nil
 }
@@ -155,7 +158,8 @@ func TestEveryErrorSurfaces(t *testing.T) {
 		if len(fired) == 0 {
 			return
 		}
-		if err == nil && s.Stats().CleanError == nil {
+		costsOnlySpace := fired[0].Op.Name == reserveName
+		if err == nil && !l.cleanFailed && !costsOnlySpace {
 			t.Errorf("the failure of %v was not reported", fired[0].Op)
 		}
 		if err != nil && !errors.Is(err, errInjected) {
@@ -209,6 +213,9 @@ write letters_00000002.log 1024
 sync letters_00000002.log
 write letters_00000002.log 2048
 sync letters_00000002.log
+create reserve
+preallocate reserve
+truncate reserve
 create letters_00000003.log
 write letters_00000003.log 0
 sync letters_00000003.log
@@ -219,6 +226,7 @@ remove letters_00000001.log
 syncdir .
 remove letters_00000002.log
 syncdir .
+remove reserve
 `
 	var got strings.Builder
 	got.WriteByte('\n')

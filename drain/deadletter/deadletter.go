@@ -13,10 +13,12 @@
 // can be discarded with it. A file that fails verification is renamed to *.damaged instead of being
 // removed.
 //
+// While letters wait, the store keeps a preallocated file, so that it can remove them on a full disk.
+//
 // While one process has the store open, others may open it with Options.ReadOnly.
 //
-// The in-memory index uses about 60 bytes per letter. Each letter is charged at least
-// minLetterBytes, so the index needs at most 60 MiB per GiB of Options.MaxBytes. Payloads are read
+// The in-memory index uses about 70 bytes per letter. Each letter is charged at least
+// minLetterBytes, so the index needs at most 70 MiB per GiB of Options.MaxBytes. Payloads are read
 // one at a time.
 package deadletter
 
@@ -121,6 +123,9 @@ type Store struct {
 	out     *output // the active file; if nil, the next group starts a new one
 	highest uint64  // highest file number used
 	wide    bool    // new files get the version for sources above record.MaxSource
+	// After a failure, compaction copies no file before copyAt. copyPause is how long that was.
+	copyAt    time.Time
+	copyPause time.Duration
 
 	mu         sync.Mutex // never held during I/O
 	closed     bool
@@ -134,7 +139,8 @@ type Store struct {
 	damages    int
 	iterators  int    // iterations in progress
 	rewriteTo  uint64 // files up to this number are compacted whatever their garbage
-	compactErr error  // the error that disabled compaction
+	reserved   int64  // size of the reserve; changed only with writeLock held too
+	compactErr error  // why the last compaction failed, or nil
 }
 
 // key is the id prefix that indexes letters. 16 bytes of SHA-256 do not collide by chance.
@@ -144,13 +150,14 @@ func keyOf(id record.ID) key { return key(id[:16]) }
 
 // entry locates the live letter for an id.
 type entry struct {
-	file  uint64 // file number
-	died  int64  // Unix nanoseconds
-	at    uint32 // index of its first record in the file
-	bytes uint32 // size in the file
-	shard int32
-	wait  wait
-	kind  Kind
+	file     uint64 // file number
+	died     int64  // Unix nanoseconds
+	at       uint32 // index of its first record in the file
+	bytes    uint32 // size in the file, before compression
+	logBytes uint32 // see Amount.LogBytes
+	shard    int32
+	wait     wait
+	kind     Kind
 }
 
 // charge returns how many bytes the letter counts against MaxBytes.
@@ -188,10 +195,14 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if s.total[Requeued].Letters > 0 {
 		s.version = 1
 	}
+	if !opts.ReadOnly {
+		s.renewReserve()
+	}
 	return s, nil
 }
 
-// Close closes the store. Blocked WaitRequeued calls return ErrClosed. Closing twice is a no-op.
+// Close closes the store. Blocked WaitRequeued calls return ErrClosed. Closing twice is a no-op. A store without
+// letters or damage removes all its files of letters, so their names show whether anything is left.
 func (s *Store) Close() error {
 	s.writeLock <- struct{}{}
 	defer func() { <-s.writeLock }()
@@ -208,16 +219,6 @@ func (s *Store) Close() error {
 		err = s.removeEmptyLocked()
 	}
 	return errors.Join(err, s.release())
-}
-
-// closeOutputLocked closes the active file. The caller holds writeLock.
-func (s *Store) closeOutputLocked() error {
-	if s.out == nil {
-		return nil
-	}
-	err := s.out.handle.Close()
-	s.out = nil
-	return err
 }
 
 func (s *Store) release() error {
@@ -249,10 +250,12 @@ type Stats struct {
 	Bytes    int64 // bytes counted against MaxBytes
 	MaxBytes int64
 	Files    int
-	// FileBytes is the total size of the files.
-	FileBytes int64
-	Damages   int // regions that fail verification
-	// CleanError is the error that disabled compaction for this run, or nil.
+	// FileBytes is the total size of the files, and ReserveBytes the disk space that is set aside besides, so that
+	// waiting letters can be delivered on a full disk.
+	FileBytes    int64
+	ReserveBytes int64
+	Damages      int // regions that fail verification
+	// CleanError is why the last compaction failed, or nil. Later changes and Compact try again.
 	CleanError error
 	Backlog    Backlog
 
@@ -268,6 +271,7 @@ func (s *Store) Stats() Stats {
 		Letters: all.Letters, Bytes: all.Charged, MaxBytes: s.maxBytes, byKind: s.total,
 		Requeued: s.total[Requeued].Letters, Parked: s.total.of(Failed, Blocked, Spilled).Letters,
 		Backlog: backlogOf(s.total[Spilled]), Files: len(s.files), Damages: s.damages, CleanError: s.compactErr,
+		ReserveBytes: s.reserved,
 	}
 	for _, f := range s.files {
 		st.FileBytes += f.size

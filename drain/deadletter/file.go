@@ -22,9 +22,10 @@ const (
 
 // file is one file of the log.
 type file struct {
-	number uint64
-	name   string
-	handle vfs.File // kept open only in a read-only store
+	number     uint64
+	name       string
+	isMeasured bool     // size is that of the durable data, and not what the directory says
+	handle     vfs.File // kept open only in a read-only store
 
 	// Guarded by Store.mu:
 	size       int64 // readable length
@@ -57,6 +58,7 @@ func parseFileName(name string) (number uint64, exact bool) {
 type item struct {
 	at       uint32 // index of the first record
 	letter   *Letter
+	stored   int64  // size in the file of a plain letter, or of the packed group that this letter ends; otherwise 0
 	markType byte   // for marks
 	ids      []byte // for marks; 32 bytes each
 	damage   *CorruptError
@@ -70,6 +72,8 @@ type walker struct {
 	window  segfile.Window
 	readErr error // the last read error; unreadable bytes are treated as zeros
 	keyErr  error // why the last item could not be decrypted, or nil
+
+	unusedFrom int64 // where an end begins that has no part of a group, or 0
 
 	cut    bool          // the file ends inside the current group
 	peeked *segment.Item // read ahead; belongs to the next item
@@ -166,6 +170,9 @@ func (w *walker) next() (item, bool) {
 			out.tail = true
 			return out, true
 		}
+		if it.Len > segment.SectorBytes {
+			w.unusedFrom = it.Off
+		}
 	}
 	return item{}, false
 }
@@ -197,6 +204,7 @@ func (w *walker) entry(it segment.Item) item {
 			}
 		}
 		out.letter = &l
+		out.stored = w.window.Scanner.Offset() - it.Off
 	case kindMarks:
 		markType, ids, err := parseMarks(it.Payload)
 		if err != nil {

@@ -3,6 +3,7 @@ package deadletter
 import (
 	"context"
 	"slices"
+	"time"
 )
 
 // Reread reads the files again if a key was missing for one of them, and so finds the letters that
@@ -16,7 +17,7 @@ func (s *Store) Reread(ctx context.Context) error {
 	s.mu.Lock()
 	locked := slices.ContainsFunc(s.files, func(f *file) bool { return f.locked })
 	for _, f := range s.files { // with the known sizes: what follows a failed sync is not durable
-		fresh.files = append(fresh.files, &file{number: f.number, name: f.name, size: f.size})
+		fresh.files = append(fresh.files, &file{number: f.number, name: f.name, size: f.size, isMeasured: true})
 	}
 	s.mu.Unlock()
 	if !locked {
@@ -51,7 +52,9 @@ func (s *Store) Rewrite(ctx context.Context) error {
 	s.mu.Lock()
 	last := s.highest
 	s.rewriteTo = last
+	s.compactErr = nil
 	s.mu.Unlock()
+	s.copyAt = time.Time{}
 	s.endWrite()
 	for err == nil { // each round copies a few files, so that other writers get their turn
 		if err = s.beginWrite(ctx); err != nil {
@@ -59,8 +62,9 @@ func (s *Store) Rewrite(ctx context.Context) error {
 		}
 		f := s.nextToCompact()
 		s.endWrite()
+		err = s.Stats().CleanError
 		if f == nil || f.number > last {
-			return s.Stats().CleanError
+			break
 		}
 	}
 	return err

@@ -65,12 +65,15 @@ type Amount struct {
 	Letters int64
 	Bytes   int64 // their size before compression
 	Charged int64 // their part of Stats.Bytes
+	// LogBytes estimates what their records took in a write-ahead log with the same codec. It errs low.
+	LogBytes int64
 }
 
 func (a Amount) plus(b Amount) Amount {
 	a.Letters += b.Letters
 	a.Bytes += b.Bytes
 	a.Charged += b.Charged
+	a.LogBytes += b.LogBytes
 	return a
 }
 
@@ -100,7 +103,7 @@ func (s *Store) InShard(shard int, kinds ...Kind) Amount {
 
 // countLocked adds the letter of e, or takes it away if n is -1. The caller holds mu.
 func (s *Store) countLocked(e entry, n int64) {
-	change := Amount{Letters: n, Bytes: n * int64(e.bytes), Charged: n * e.charge()}
+	change := Amount{Letters: n, Bytes: n * int64(e.bytes), Charged: n * e.charge(), LogBytes: n * int64(e.logBytes)}
 	s.total[e.kind] = s.total[e.kind].plus(change)
 	ofShard := s.byShard[e.shard]
 	if ofShard == nil {

@@ -39,6 +39,9 @@ func (s *Store) loadOnce() error {
 	for _, e := range entries {
 		number, exact := parseFileName(e.Name)
 		s.highest = max(s.highest, number)
+		if e.Name == reserveName {
+			s.reserved = e.Size
+		}
 		if exact && e.Mode.IsRegular() {
 			s.files = append(s.files, &file{number: number, name: e.Name, size: e.Size})
 		}
@@ -69,7 +72,9 @@ func (s *Store) loadFile(f *file, last bool) error {
 	} else {
 		defer handle.Close() // read-only
 	}
-	f.size = readback.Size(handle, f.size)
+	if !f.isMeasured {
+		f.size = readback.Size(handle, f.size)
+	}
 	w, empty, err := openWalker(f.name, handle, f.size, s.opts.Codec)
 	if _, ok := errors.AsType[*CorruptError](err); ok {
 		if empty {
@@ -83,15 +88,27 @@ func (s *Store) loadFile(f *file, last bool) error {
 		return err
 	}
 	readable := false
+	var group []keyedEntry // the letters of a packed group, whose size is known only at its end
 	for it, ok := w.next(); ok; it, ok = w.next() {
-		s.apply(f, it, s.opts.ReadOnly && last)
 		readable = readable || it.damage == nil
+		if it.letter != nil {
+			group = append(group, entryOf(it.letter, it.at))
+		}
+		if it.stored > 0 || it.letter == nil {
+			s.putGroupLocked(f, group, it.stored)
+			group = group[:0]
+		}
+		s.apply(f, it, s.opts.ReadOnly && last)
+	}
+	s.putGroupLocked(f, group, 0)
+	if last && w.unusedFrom > 0 && !s.opts.ReadOnly {
+		s.freeUnusedEnd(f, w.unusedFrom)
 	}
 	f.readFailed, f.opaque = w.readErr != nil || f.locked, f.locked && !readable
 	return nil
 }
 
-// apply applies one item to the index. If growing is set, the owner may still be writing the file,
+// apply applies an item other than a letter. If growing is set, the owner may still be writing the file,
 // so a bad tail is not damage.
 func (s *Store) apply(f *file, it item, growing bool) {
 	switch {
@@ -102,13 +119,11 @@ func (s *Store) apply(f *file, it item, growing bool) {
 			f.damaged = true
 			s.damages++
 		}
-	case it.letter != nil:
-		s.putLocked(f, it.at, it.letter)
-	default:
+	case it.letter == nil:
 		for i := range len(it.ids) / 32 {
 			id := idAt(it.ids, i)
 			if it.markType == markDeleted {
-				s.dropLocked(id)
+				s.dropLocked(keyOf(id))
 			} else {
 				s.requeueLocked(id)
 			}
@@ -145,27 +160,22 @@ func (s *Store) fileLocked(number uint64) *file {
 	return s.files[i]
 }
 
-// putLocked indexes l, which starts at record at of f, as the live letter for its id. The caller
-// holds mu.
-func (s *Store) putLocked(f *file, at uint32, l *Letter) {
-	s.dropLocked(l.ID)
-	e := entry{
-		file: f.number, at: at, bytes: uint32(letterBytes(l)),
-		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l), kind: l.Kind(),
-	}
-	s.index[keyOf(l.ID)] = e
+// putLocked indexes e, which is in f, as the live letter for its key. The caller holds mu.
+func (s *Store) putLocked(f *file, k key, e entry) {
+	s.dropLocked(k)
+	s.index[k] = e
 	f.live++
 	f.bytes += int64(e.bytes)
 	s.countLocked(e, 1)
 }
 
-// dropLocked removes id from the index, if present. The caller holds mu.
-func (s *Store) dropLocked(id [32]byte) {
-	e, ok := s.index[keyOf(id)]
+// dropLocked removes a letter from the index, if present. The caller holds mu.
+func (s *Store) dropLocked(k key) {
+	e, ok := s.index[k]
 	if !ok {
 		return
 	}
-	delete(s.index, keyOf(id))
+	delete(s.index, k)
 	f := s.fileLocked(e.file)
 	f.live--
 	f.bytes -= int64(e.bytes)

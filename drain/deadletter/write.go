@@ -2,26 +2,13 @@ package deadletter
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs"
 )
-
-// output is the active file, to which groups are appended.
-type output struct {
-	file   *file
-	handle vfs.File
-	nonce  uint64
-	end    int64  // end of the durable data
-	next   uint64 // index of the next record
-	group  segment.Group
-}
 
 // beginWrite acquires writeLock.
 func (s *Store) beginWrite(ctx context.Context) error {
@@ -43,33 +30,63 @@ func (s *Store) beginWrite(ctx context.Context) error {
 	return nil
 }
 
-// endWrite compacts the store if needed and releases writeLock.
+// endWrite compacts the store if needed, adapts the reserve, and releases writeLock.
 func (s *Store) endWrite() {
-	if err := s.compactLocked(); err != nil {
-		s.mu.Lock()
-		s.compactErr = err
-		s.mu.Unlock()
-	}
+	s.compactLocked()
+	_ = s.resizeReserveLocked(s.reserveFor(nil)) // Compact tries again, and reports the error
 	<-s.writeLock
 }
 
 // Add stores letters. If it returns nil, they are on stable storage. Letters whose id is already in
 // the store are ignored. After an error, including ErrFull, some letters may have been stored, and
 // it is safe to retry the call. Add does not retain the payloads.
+//
+// Blocked and Spilled letters could stay in the log, so they are refused unless the disk also has room for the marks
+// that will remove them.
 func (s *Store) Add(ctx context.Context, letters ...Letter) error {
 	if err := s.beginWrite(ctx); err != nil {
 		return err
 	}
 	defer s.endWrite()
+	fresh := s.unknown(letters)
+	couldStayInLog := func(l *Letter) bool { return l.Kind() == Blocked || l.Kind() == Spilled }
+	err := s.resizeReserveLocked(s.reserveFor(fresh))
+	if err != nil && slices.ContainsFunc(fresh, couldStayInLog) {
+		return err
+	}
+	return s.addAllLocked(fresh, true, onlyFreeSpace)
+}
+
+// Import is like Add for letters that have no other place, such as those of another store that is given up. It
+// disregards Options.MaxBytes, and counts as a requeue for WaitRequeued, so a running drain finds the letters.
+func (s *Store) Import(ctx context.Context, letters ...Letter) error {
+	if err := s.beginWrite(ctx); err != nil {
+		return err
+	}
+	defer s.endWrite()
+	defer s.announce()
+	return s.addAllLocked(s.unknown(letters), false, onlyFreeSpace)
+}
+
+// unknown returns the letters whose ids are not in the store.
+func (s *Store) unknown(letters []Letter) []*Letter {
 	fresh := make([]*Letter, 0, len(letters))
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	for i := range letters {
 		if _, ok := s.index[keyOf(letters[i].ID)]; !ok {
 			fresh = append(fresh, &letters[i])
 		}
 	}
-	s.mu.Unlock()
-	return s.addAllLocked(fresh, true)
+	return fresh
+}
+
+// announce ends the calls of WaitRequeued.
+func (s *Store) announce() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.version++
+	s.changed.Broadcast()
 }
 
 // Refused replaces letters that failed again, so they have the new reason and state. Letters that
@@ -87,12 +104,12 @@ func (s *Store) Refused(ctx context.Context, letters ...Letter) error {
 		}
 	}
 	s.mu.Unlock()
-	return s.addAllLocked(again, false)
+	return s.addAllLocked(again, false, alsoTheReserve)
 }
 
 // addAllLocked writes letters in one or more groups, enforcing MaxBytes if capped is set. The
 // caller holds writeLock.
-func (s *Store) addAllLocked(letters []*Letter, capped bool) error {
+func (s *Store) addAllLocked(letters []*Letter, capped bool, where space) error {
 	for len(letters) > 0 {
 		n, bytes := 0, int64(0)
 		for n < len(letters) && (n == 0 || bytes+letterBytes(letters[n]) <= s.fileBytes) {
@@ -105,7 +122,7 @@ func (s *Store) addAllLocked(letters []*Letter, capped bool) error {
 					s.Stats().MaxBytes)
 			}
 		}
-		if err := s.writeLettersLocked(letters[:n]); err != nil {
+		if err := s.writeLettersLocked(letters[:n], where); err != nil {
 			return err
 		}
 		letters = letters[n:]
@@ -135,8 +152,8 @@ func wideSource(l *Letter) record.Source {
 }
 
 // writeLettersLocked writes letters as one group and indexes them. The caller holds writeLock.
-func (s *Store) writeLettersLocked(letters []*Letter) error {
-	at := make([]uint32, len(letters))
+func (s *Store) writeLettersLocked(letters []*Letter, where space) error {
+	entries := make([]keyedEntry, len(letters))
 	if !s.wide && slices.ContainsFunc(letters, func(l *Letter) bool { return wideSource(l) != 0 }) {
 		s.wide = true
 		if err := s.closeOutputLocked(); err != nil {
@@ -144,9 +161,9 @@ func (s *Store) writeLettersLocked(letters []*Letter) error {
 		}
 	}
 	var buf []byte
-	f, err := s.writeGroupLocked(func(g *segment.Group) {
+	f, stored, err := s.writeGroupLocked(where, func(g *segment.Group) {
 		for i, l := range letters {
-			at[i] = uint32(g.First()) + uint32(g.Count())
+			entries[i] = entryOf(l, uint32(g.First())+uint32(g.Count()))
 			buf = appendLetter(buf[:0], l)
 			g.AddFrom(wideSource(l), buf)
 			for off := inlineBytes; off < len(l.Payload); off += inlineBytes {
@@ -160,9 +177,7 @@ func (s *Store) writeLettersLocked(letters []*Letter) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, l := range letters {
-		s.putLocked(f, at[i], l)
-	}
+	s.putGroupLocked(f, entries, stored)
 	return nil
 }
 
@@ -177,10 +192,7 @@ func (s *Store) Requeue(ctx context.Context, ids ...record.ID) (int, error) {
 	known, missing := s.known(ids)
 	n, err := s.writeMarksLocked(markRequeued, known)
 	if n > 0 {
-		s.mu.Lock()
-		s.version++
-		s.changed.Broadcast()
-		s.mu.Unlock()
+		s.announce()
 	}
 	return n, errors.Join(missing, err)
 }
@@ -243,7 +255,7 @@ func (s *Store) writeMarksLocked(markType byte, ids []record.ID) (int, error) {
 	for done < len(ids) {
 		part := ids[done:min(len(ids), done+marksInGroup)]
 		var buf []byte
-		_, err := s.writeGroupLocked(func(g *segment.Group) {
+		_, _, err := s.writeGroupLocked(alsoTheReserve, func(g *segment.Group) {
 			for from := 0; from < len(part); from += maxMarkIDs {
 				buf = appendMarks(buf[:0], markType, part[from:min(len(part), from+maxMarkIDs)])
 				g.Add(buf)
@@ -255,7 +267,7 @@ func (s *Store) writeMarksLocked(markType byte, ids []record.ID) (int, error) {
 		s.mu.Lock()
 		for _, id := range part {
 			if markType == markDeleted {
-				s.dropLocked(id)
+				s.dropLocked(keyOf(id))
 			} else {
 				s.requeueLocked(id)
 			}
@@ -264,89 +276,6 @@ func (s *Store) writeMarksLocked(markType byte, ids []record.ID) (int, error) {
 		done += len(part)
 	}
 	return done, nil
-}
-
-// writeGroupLocked appends and syncs a group filled by add. After an error the file gets no
-// further group. The caller holds writeLock.
-func (s *Store) writeGroupLocked(add func(g *segment.Group)) (*file, error) {
-	if s.out != nil && s.out.end >= s.fileBytes {
-		if err := s.closeOutputLocked(); err != nil {
-			return nil, fmt.Errorf("deadletter: close a file: %w", err)
-		}
-	}
-	if s.out == nil {
-		if err := s.createLocked(); err != nil {
-			return nil, err
-		}
-	}
-	o := s.out
-	start := segment.SectorUp(o.end)
-	o.group.Codec = s.opts.Codec
-	o.group.Reset(o.nonce, o.next)
-	add(&o.group)
-	b := o.group.Seal(start, o.end, s.opts.Now().UnixNano())
-	_, err := o.handle.WriteAt(b, start)
-	if err == nil {
-		err = o.handle.SyncData()
-	}
-	if err != nil {
-		_ = o.handle.Truncate(start) // if half a group stays, the next run reports it as damage
-		return nil, fmt.Errorf("deadletter: write %s: %w", o.file.name, errors.Join(err, s.closeOutputLocked()))
-	}
-	o.end = start + int64(len(b))
-	o.next += uint64(o.group.Count())
-	if o.group.BufferBytes() > int(2*s.fileBytes) {
-		o.group = segment.Group{} // release the buffer after a large letter
-	}
-	s.mu.Lock()
-	o.file.size = o.end
-	s.mu.Unlock()
-	return o.file, nil
-}
-
-// createLocked creates the next file and syncs its header and directory entry. The caller holds
-// writeLock.
-func (s *Store) createLocked() error {
-	nonce, err := s.nonce()
-	if err != nil {
-		return err
-	}
-	s.highest = max(s.highest+1, s.firstFile)
-	f := &file{number: s.highest, name: fileName(s.highest), size: segment.HeaderBytes}
-	handle, err := s.fs.Create(f.name)
-	if err != nil {
-		return fmt.Errorf("deadletter: create %s: %w", f.name, err)
-	}
-	head := segment.AppendHeader(nil, segment.Header{
-		Number: f.number, Nonce: nonce, Created: s.opts.Now().UnixNano(), Extended: s.opts.Codec.Packs(),
-		Progress: s.wide,
-	})
-	if _, err = handle.WriteAt(head, 0); err == nil {
-		err = handle.SyncData()
-	}
-	if err == nil {
-		err = s.fs.SyncDir(".")
-	}
-	if err != nil {
-		return fmt.Errorf("deadletter: create %s: %w", f.name, errors.Join(err, handle.Close(), s.fs.Remove(f.name)))
-	}
-	s.out = &output{file: f, handle: handle, nonce: nonce, end: segment.HeaderBytes, next: 1}
-	s.mu.Lock()
-	s.files = append(s.files, f)
-	s.mu.Unlock()
-	return nil
-}
-
-func (s *Store) nonce() (uint64, error) {
-	for {
-		var b [8]byte
-		if _, err := io.ReadFull(s.opts.Rand, b[:]); err != nil {
-			return 0, fmt.Errorf("deadletter: read random bytes: %w", err)
-		}
-		if n := binary.LittleEndian.Uint64(b[:]); n != 0 {
-			return n, nil
-		}
-	}
 }
 
 // WaitRequeued waits until the requeue version exceeds seen, and returns it. Each requeue
