@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/internal/order"
@@ -116,5 +117,5 @@ func (b *busyKeys) mayMove(p *subBatch, now time.Time) bool {
 	}
 	// With less room, the key would move back and forth.
 	needed := int64(p.Size().Bytes+p.Len()*letterOverhead) + spillBytes
-	return !b.writer.isFailing() && b.writer.roomForBacklog() >= needed
+	return !b.writer.isFailing() && b.writer.roomFor(deadletter.Spilled, now) >= needed
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
@@ -82,7 +83,7 @@ func (b *bypass) spill(passed []*subBatch, after time.Duration, now time.Time) {
 	if len(passed) == 0 || b.pending.outbox.hasStage(storing) || !b.retries.Loaded() {
 		return
 	}
-	room := b.writer.roomToSpill()
+	room := b.writer.roomFor(deadletter.Blocked, now)
 	for _, p := range passed {
 		l := p.lane
 		passedFor := l.Stall().NotePassed(now)

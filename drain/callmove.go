@@ -26,7 +26,7 @@ func (m *callMover) move(p *subBatch, now time.Time) {
 		if err == nil {
 			m.handOver(p, spill)
 		} else {
-			m.pending.meter.Failed(err)
+			m.writer.noteFailure(err, time.Now())
 			p.move = nil
 		}
 		if early != nil {

@@ -98,7 +98,7 @@ func (d *dispatcher) waitsForEarlier(p *subBatch) bool {
 	case l.Rule().Keyed() && !d.retries.Loaded():
 		return true
 	case l.Rule().Strict():
-		return p != d.pending.outbox.all[0]
+		return p != d.pending.outbox.all[0] || d.pending.followsEarlierRun(l)
 	case l.Rule().Sequential():
 		return l.InFlight() || d.pending.followsSpilled(l)
 	}

@@ -72,7 +72,7 @@
 //	sending    ready      it is retried, its request is bisected, or the sink did not get to it
 //	sending    storing    it is to be parked, or the sink has named it as bad
 //	sending    waiting    its call is slow and in the way, and moves to the retry queue
-//	storing    overflow   the store is full; a spilled record becomes ready instead
+//	storing    overflow   the store is full; a spilled record becomes ready instead, also if the disk is full
 //	overflow   ready      its turn has come to be tried again
 //	sending    overflow   that attempt fails
 //	storing    waiting    the store has it as parked or spilled; also from overflow

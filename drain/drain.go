@@ -3,6 +3,7 @@ package drain
 import (
 	"context"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -39,6 +41,7 @@ type Drain struct {
 	shards      shardWorkers
 	retries     *retry.Queue
 	retryWorker worker
+	room        spillRoom
 	ran         atomic.Bool
 }
 
@@ -62,6 +65,7 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 		sender:      send.New(sink, router, filled.sendConfig(turns)),
 		flush:       source.NewFlush(),
 		retryWorker: newWorker(requeueWorker, &filled, turns),
+		room:        spillRoom{store: dead, other: filled.RoomToSpill},
 	}
 	expiry := source.Expiry{MaxAge: filled.MaxAge, Started: filled.Started}
 	d.retries = retry.New(dead, d.sender, expiry, d.retryWorker.Worker)
@@ -80,6 +84,7 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 			sender:      d.sender,
 			retries:     d.retries,
 			store:       dead,
+			room:        d.room,
 			expiry:      expiry,
 			busyKeys:    filled.SpillBusyKeys && router.Plan.Keyed(),
 			freshFirst:  filled.FreshFirst && router.Plan.Concurrency == order.Adaptive,
@@ -149,6 +154,16 @@ func (d *Drain) Stats() Stats {
 	return st
 }
 
+// SpillRoom returns how many more bytes of the store busy order keys may take, and the name of the limit that decides
+// it. bytes is 0 if no key can begin to spill. It calls Options.RoomToSpill.
+func (d *Drain) SpillRoom() (bytes int64, limit string) {
+	bytes, limit = d.room.of(deadletter.Spilled)
+	if bytes < spillBytes+letterOverhead {
+		return 0, limit
+	}
+	return bytes, limit
+}
+
 // SetAside makes a final dead letter of a record that a shard is trying to deliver, such as the one
 // in ShardStats.Blocking, so that later records can go. It waits for a request in flight, and returns
 // nil once the record is in the store. It must be called while Run is running.
@@ -163,25 +178,50 @@ func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
 
 // Discard gives up the oldest records of the backlog, until about keepBytes of it are left. It cancels
 // the requests in flight, so some of those records may have arrived. It returns their number, which
-// ShardStats.Discarded also counts. Dead letters stay, except for deadletter.Stats.Backlog, which counts
-// as older than the log. It must be called while Run is running.
+// ShardStats.Discarded also counts. Of the letters, only the deadletter.Spilled ones are backlog. Each counts
+// with what it took in the log. It must be called while Run is running.
 func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, err error) {
 	records, err = d.discardInLog(ctx, keepBytes)
-	if err != nil {
+	if err != nil || d.room.store.Stats().Of(deadletter.Spilled).Letters == 0 {
 		return records, err
 	}
-	if records > 0 {
-		keepBytes = 0
-	}
-	for _, w := range d.shards {
-		keepBytes -= min(keepBytes, w.config.log.Stats().BacklogBytes)
-	}
-	letters, err := d.retries.Discard(ctx, d.shards, keepBytes)
+	letters, err := d.retries.Discard(ctx, d.shards, d.cuts(keepBytes, records > 0))
 	for shard, n := range letters {
 		retryMeter{d.retryWorker.meter, d.shards}.meterOf(shard).update(func(st *ShardStats) { st.Discarded += n })
 		records += n
 	}
 	return records, err
+}
+
+// cuts selects the spilled letters that a discard would take if they were still in the log. Those after a cursor are
+// part of what the log keeps. Those before it are older than all of that, so none stays if the log was cut.
+func (d *Drain) cuts(keepBytes int64, logWasCut bool) map[int]retry.Cut {
+	if keepBytes == 0 {
+		return nil
+	}
+	cuts := map[int]retry.Cut{}
+	older := map[int]int64{}
+	var allOlder int64
+	excess := -keepBytes
+	for _, w := range d.shards {
+		log := w.config.log
+		st := log.Stats()
+		spilled := d.room.store.InShard(st.Shard, deadletter.Spilled)
+		cuts[st.Shard] = retry.Cut{Before: st.Confirmed, KeepBytes: spilled.LogBytes}
+		older[st.Shard] = budget.BeforeCursor(spilled.Letters, spilled.LogBytes, log.AckedAhead())
+		allOlder += older[st.Shard]
+		excess += st.BacklogBytes + older[st.Shard]
+	}
+	for shard, cut := range cuts {
+		if logWasCut {
+			cut.KeepBytes = 0
+		} else if excess > 0 {
+			share := float64(older[shard]) / float64(max(allOlder, 1))
+			cut.KeepBytes -= int64(math.Ceil(share * float64(min(excess, allOlder))))
+		}
+		cuts[shard] = cut
+	}
+	return cuts
 }
 
 func (d *Drain) discardInLog(ctx context.Context, keepBytes int64) (records uint64, err error) {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/retry"
@@ -113,19 +114,16 @@ func (k *keySpiller) sortOut(now time.Time) (groups []spillGroup, keysOf map[spi
 // spill moves the oldest blocked records of those keys to the store.
 func (k *keySpiller) spill(group spillGroup, ids []order.ID, now time.Time) {
 	w := k.pending
-	room := k.writer.roomToSpill()
 	mayStayInLog := group.backlog && !group.awaited
+	share := deadletter.Blocked
 	if mayStayInLog {
-		room = k.writer.roomForBacklog()
+		share = deadletter.Spilled
 	}
-	var state spillState
-	selection := w.keys.Select(ids, w.tracker)
-	selection.Oldest(pace.Size{Records: spillRecords, Bytes: spillBytes}, func(r *record.Record) bool {
-		cost := k.writer.costOf(r)
-		room -= cost
-		state.lackedRoom = cost > 0 && room < 0
-		return !state.lackedRoom
-	})
+	selection, lackedRoom := k.oldest(ids, k.writer.roomFor(share, now))
+	if group.awaited && selection.List().Len() == 0 { // nothing else lets these keys continue, so the disk decides
+		selection, lackedRoom = k.oldest(ids, k.writer.room.inStore(deadletter.Blocked))
+	}
+	state := spillState{lackedRoom: lackedRoom}
 	if state.lackedRoom || selection.TookAll() {
 		state.next = now.Add(bypassInterval)
 	}
@@ -143,6 +141,18 @@ func (k *keySpiller) spill(group spillGroup, ids []order.ID, now time.Time) {
 	} else {
 		w.outbox.replace(p, p.toBlocked("waits for an earlier record with the same order key", 0, now))
 	}
+}
+
+// oldest selects the oldest blocked records of those keys that fit into room, and reports whether one did not.
+func (k *keySpiller) oldest(ids []order.ID, room int64) (selection *window.Selection, lackedRoom bool) {
+	selection = k.pending.keys.Select(ids, k.pending.tracker)
+	selection.Oldest(pace.Size{Records: spillRecords, Bytes: spillBytes}, func(r *record.Record) bool {
+		cost := k.writer.costOf(r)
+		room -= cost
+		lackedRoom = cost > 0 && room < 0
+		return !lackedRoom
+	})
+	return selection, lackedRoom
 }
 
 // waitingLane returns a lane with a stuck key whose records stay in the log, or nil.

@@ -1,8 +1,10 @@
 package drain
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -17,6 +19,12 @@ import (
 // storeFullRetryDelay is the delay between attempts to add to a full dead-letter store.
 const storeFullRetryDelay = time.Second
 
+// noSpacePause is how long nothing is spilled after the disk was full. It spans a whole step of the keySpiller.
+const noSpacePause = 2 * time.Second
+
+// errPartlyStored marks a failed write whose records must not be sent from the log, because the store has some of them.
+var errPartlyStored = errors.New("drain: cannot take back a part of a spill")
+
 // letterOverhead is more than the store charges for a letter besides its payload.
 const letterOverhead = 2 << 10
 
@@ -29,10 +37,12 @@ type letterWriter struct {
 	retries *retry.Queue
 	meter   *meter
 	waits   pace.Waits
+	room    spillRoom
 
 	ofStoring  writeJob
 	ofOverflow writeJob
 	failures   int       // of ofStoring, in a row
+	spillAt    time.Time // when to spill again after the disk has had no space
 	resendAt   time.Time // when the endpoint is next asked for a record in overflow
 }
 
@@ -75,7 +85,11 @@ func (w *letterWriter) writeStoring(now time.Time) time.Time {
 }
 
 func (w *letterWriter) writeFailed(all []*subBatch, err error, now time.Time) {
-	w.meter.Failed(err)
+	w.noteFailure(err, now)
+	mayStayInLog := deadletter.IsNoSpace(err) && !errors.Is(err, errPartlyStored)
+	if mayStayInLog && w.leaveInLog(all) {
+		return
+	}
 	if !errors.Is(err, deadletter.ErrFull) {
 		w.failures++
 		w.ofStoring.due = now.Add(w.waits.After(w.failures))
@@ -86,6 +100,26 @@ func (w *letterWriter) writeFailed(all []*subBatch, err error, now time.Time) {
 	}
 	w.failures = 0
 	w.ofOverflow.due = now
+}
+
+// leaveInLog makes the spills among all ready again, so that a full disk does not keep them from being sent. It reports
+// whether there were any.
+func (w *letterWriter) leaveInLog(all []*subBatch) (found bool) {
+	for _, p := range all {
+		if p.spilling() {
+			w.pending.outbox.replace(p, p.part(p.List))
+			found = true
+		}
+	}
+	return found
+}
+
+// noteFailure reports a failed write, and pauses the spills if the disk is full.
+func (w *letterWriter) noteFailure(err error, now time.Time) {
+	w.meter.Failed(err)
+	if deadletter.IsNoSpace(err) {
+		w.spillAt = now.Add(noSpacePause)
+	}
 }
 
 // writeOverflow writes the letters one by one, to learn which of them fit.
@@ -134,7 +168,24 @@ func (w *letterWriter) write(all ...*subBatch) error {
 		return fmt.Errorf("%w: the limit is %d bytes: requeue or drop letters, or raise the limit", deadletter.ErrFull,
 			st.MaxBytes)
 	}
-	return w.store.Add(w.loop.Context(), letters...)
+	var optional []record.ID
+	for i := range letters {
+		if retry.MadeWay(&letters[i]) && !w.store.Has(letters[i].ID) {
+			optional = append(optional, letters[i].ID)
+		}
+	}
+	err := w.store.Add(w.loop.Context(), letters...)
+	if err == nil {
+		return nil
+	}
+	// Add may have stored a part. Those records are still in the log, and may now be sent from there.
+	if !slices.ContainsFunc(optional, w.store.Has) {
+		return err
+	}
+	if failed := w.store.Delivered(context.WithoutCancel(w.loop.Context()), optional...); failed != nil {
+		return errors.Join(err, errPartlyStored, failed)
+	}
+	return err
 }
 
 // stored acknowledges sub-batches whose letters are in the store.
@@ -170,16 +221,13 @@ func (w *letterWriter) costOf(r *record.Record) int64 {
 // isFailing reports whether the last write failed although the store had room.
 func (w *letterWriter) isFailing() bool { return w.failures > 0 }
 
-// roomToSpill returns how many bytes of the store spilled records may still take. The rest is for bad records.
-func (w *letterWriter) roomToSpill() int64 {
-	st := w.store.Stats()
-	return st.MaxBytes/4*3 - st.Bytes
-}
-
-// roomForBacklog is like roomToSpill for the records of busy keys, which leave room for those of stuck ones.
-func (w *letterWriter) roomForBacklog() int64 {
-	st := w.store.Stats()
-	return st.MaxBytes/2 - st.Bytes
+// roomFor returns how many bytes Spilled or Blocked letters may still take.
+func (w *letterWriter) roomFor(kind deadletter.Kind, now time.Time) int64 {
+	if now.Before(w.spillAt) {
+		return 0
+	}
+	bytes, _ := w.room.of(kind)
+	return bytes
 }
 
 // resendOverflow makes one of the parked records ready that do not fit into the store, in case the endpoint was

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/send"
@@ -44,8 +45,12 @@ type Options struct {
 	OpenRecord func(*record.Record) error
 
 	// SpillBusyKeys lets a long queue of one OrderKey move to the dead-letter store, although none of its records has
-	// failed, so that other keys need not wait. The backlog then includes deadletter.Stats.Backlog.
+	// failed, so that other keys need not wait. The backlog then includes the deadletter.Spilled letters.
 	SpillBusyKeys bool
+	// RoomToSpill, unless it is nil, returns how many more bytes of Spilled or Blocked letters may be stored, whatever
+	// room the store has, and a name for that limit. Further records wait in the log. It must be quick, safe for
+	// concurrent use, and must not call the drain.
+	RoomToSpill func(deadletter.Kind) (bytes int64, limit string)
 
 	// Sources selects the sources whose records are delivered; default all. Other records are
 	// skipped.

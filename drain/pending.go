@@ -30,6 +30,9 @@ type pending struct {
 	meter   *meter
 	expiry  source.Expiry
 
+	// foundUntried is set if the session began with letters that only made way, perhaps under other options.
+	foundUntried bool
+
 	turns uint64 // the last subBatch.turn
 }
 
@@ -98,10 +101,19 @@ func (w *pending) unblock(l *lane.Lane, keys []order.ID) {
 
 // followsSpilled reports whether a lane that keeps its order may have earlier records in the store.
 func (w *pending) followsSpilled(l *lane.Lane) bool {
-	if !w.router.HasStreams() || !l.Rule().Sequential() {
+	if !l.Rule().Sequential() {
 		return false
 	}
+	if !w.router.HasStreams() {
+		return w.followsEarlierRun(l)
+	}
 	return w.outbox.isSpilling(l) || w.retries.Blocks(l.ID())
+}
+
+// followsEarlierRun reports whether a lane that keeps its order may have earlier records among the letters that the
+// session has found.
+func (w *pending) followsEarlierRun(l *lane.Lane) bool {
+	return w.foundUntried && w.retries.Blocks(l.ID())
 }
 
 // expire acknowledges and counts the records of p that are too old, and reports whether there were any. The others

@@ -23,6 +23,7 @@ type sessionConfig struct {
 	sender      *send.Sender
 	retries     *retry.Queue
 	store       *deadletter.Store
+	room        spillRoom
 	expiry      source.Expiry
 	busyKeys    bool // they may be spilled
 	freshFirst  bool
@@ -68,7 +69,9 @@ func runSession(ctx context.Context, c sessionConfig, w send.Worker) error {
 // newSession builds the parts from the bottom up. Each gets only parts that were built before it.
 func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session {
 	router, pacer := c.sender.Router, c.sender.Pacer
-	waitingLetters := func() int { return int(retry.Waiting(c.store.Stats())) }
+	waitingLetters := func() int { // spilled ones say nothing about the endpoint
+		return int(c.store.Stats().Of(deadletter.Requeued, deadletter.Failed, deadletter.Blocked).Letters)
+	}
 	s := &session{config: c, loop: loop, batches: make(chan func())}
 	s.pending = &pending{
 		tracker: window.NewTracker(at),
@@ -80,9 +83,12 @@ func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session
 		retries: c.retries,
 		meter:   c.meter,
 		expiry:  c.expiry,
+
+		foundUntried: c.store.InShard(c.log.Number(), deadletter.Blocked, deadletter.Spilled).Letters > 0,
 	}
 	s.writer = &letterWriter{
 		pending: s.pending, loop: loop, store: c.store, retries: c.retries, meter: c.meter, waits: c.sender.Waits,
+		room: c.room,
 	}
 	s.bypass = &bypass{pending: s.pending, writer: s.writer, sender: c.sender, retries: c.retries}
 	s.keySpiller = &keySpiller{

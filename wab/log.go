@@ -80,7 +80,7 @@ func (l *Log) open() error {
 	if err != nil {
 		return err
 	}
-	l.limits.space = free + held
+	l.limits.space = free + held + max(l.opts.OtherBytes, 0)
 	l.folder.MinFree = l.opts.MinFreeBytes
 	if err := l.SetLimits(l.opts.MaxBytes, l.opts.MinFreeBytes); err != nil {
 		return err

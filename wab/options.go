@@ -33,6 +33,9 @@ type Options struct {
 	// MaxBytes caps the size of all segment files, including prepared ones; default 10 GiB, or 80 %
 	// of the space available to the log at Open if that is less.
 	MaxBytes int64
+	// OtherBytes is the size of files outside the log that hold its records, such as dead letters. It counts as
+	// available for the default of MaxBytes, so that records which have moved there do not lower that limit.
+	OtherBytes int64
 	// QuarantineBytes caps the quarantine; default a quarter of MaxBytes. When it is full, damaged
 	// and unreadable segments stay in place and count against MaxBytes.
 	QuarantineBytes int64

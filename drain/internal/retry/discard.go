@@ -7,49 +7,86 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segment"
 )
 
 // discardedAtOnce limits the memory of a discard.
 const discardedAtOnce = 16 << 10
 
-// Discard gives up letters that are backlog, first those that were stored first, until about keepBytes of them are
-// left. It returns their number by shard. The worker notices that they are gone, as after a drop.
-func (q *Queue) Discard(ctx context.Context, shards Shards, keepBytes int64) (map[int]uint64, error) {
-	letters := map[int]uint64{}
-	for {
-		backlog := q.store.Stats().Of(deadletter.Spilled)
-		if backlog.Bytes <= keepBytes {
-			return letters, nil
-		}
-		excess := (backlog.Bytes-keepBytes)/(backlog.Bytes/backlog.Letters) + 1
-		oldest, err := q.oldestBacklog(int(min(excess, discardedAtOnce)))
-		if len(oldest) == 0 {
-			return letters, err
-		}
-		for shard, ofShard := range oldest {
-			n, err := q.discard(ctx, shards, ofShard)
-			letters[shard] += uint64(n)
-			if err != nil {
-				return letters, err
-			}
-		}
-	}
+// Cut says which spilled letters of a shard a discard takes. The zero value takes all.
+type Cut struct {
+	// Before, unless it is zero, spares the letters at or after that position.
+	Before wab.Position
+	// KeepBytes is how much deadletter.Amount.LogBytes may stay.
+	KeepBytes int64
 }
 
-func (q *Queue) oldestBacklog(n int) (oldest map[int][]record.Coordinate, failed error) {
-	oldest = map[int][]record.Coordinate{}
-	for letter, err := range q.store.List() {
-		failed = cmp.Or(failed, err)
-		if err == nil && letter.Kind() == deadletter.Spilled && !q.isFinished(letter.ID) {
-			oldest[letter.Shard] = append(oldest[letter.Shard], letter.Coordinate)
-			n--
+func (c Cut) spares(l *deadletter.Letter) bool {
+	return c.Before != wab.Position{} && !wab.Position(placeOf(l)).Before(c.Before)
+}
+
+// Discard gives up the oldest spilled letters of each shard, and returns their number by shard. The worker notices
+// that they are gone, as after a drop.
+func (q *Queue) Discard(ctx context.Context, shards Shards, cuts map[int]Cut) (map[int]uint64, error) {
+	d := &discarder{ctx: ctx, queue: q, shards: shards, discarded: map[int]uint64{}}
+	var unread error
+	for letter, err := range q.store.InLogOrder(deadletter.Spilled) {
+		unread = cmp.Or(unread, err)
+		if err != nil || cuts[letter.Shard].spares(&letter) {
+			continue
 		}
-		if n == 0 {
-			break
+		if err := d.offer(&letter, cuts[letter.Shard]); err != nil {
+			return d.discarded, err
 		}
 	}
-	return oldest, failed
+	if err := d.flush(); err != nil || len(d.discarded) > 0 {
+		return d.discarded, err
+	}
+	return d.discarded, unread
+}
+
+// discarder removes letters in chunks of one shard.
+type discarder struct {
+	ctx    context.Context
+	queue  *Queue
+	shards Shards
+
+	shard      int
+	chunk      []record.Coordinate
+	chunkBytes int64 // without compression, so a chunk never frees more
+	discarded  map[int]uint64
+}
+
+// offer adds a letter to the chunk, unless its shard is within the cut.
+func (d *discarder) offer(l *deadletter.Letter, cut Cut) error {
+	excess := func() int64 { return d.queue.store.InShard(l.Shard, deadletter.Spilled).LogBytes - cut.KeepBytes }
+	mayBeEnough := cut.KeepBytes > 0 && d.chunkBytes >= excess()
+	if l.Shard != d.shard || mayBeEnough || len(d.chunk) == discardedAtOnce {
+		if err := d.flush(); err != nil {
+			return err
+		}
+	}
+	if excess() > 0 {
+		d.shard = l.Shard
+		d.chunk = append(d.chunk, l.Coordinate)
+		d.chunkBytes += segment.RecordBytesFrom(l.Source, len(l.Payload))
+	}
+	return nil
+}
+
+func (d *discarder) flush() error {
+	if len(d.chunk) == 0 {
+		return nil
+	}
+	n, err := d.queue.discard(d.ctx, d.shards, d.chunk)
+	if n > 0 {
+		d.discarded[d.shard] += uint64(n)
+	}
+	d.chunk = nil
+	d.chunkBytes = 0
+	return err
 }
 
 // isFinished reports whether a letter has been delivered or has expired, and only awaits its removal.

@@ -56,7 +56,7 @@ func (d *disk) state(now time.Time) send.State {
 		return send.Delivering
 	case d.busy || scanIsDue:
 		// The schedule may not know all of these letters yet.
-		if Waiting(d.store.Stats()) > 0 {
+		if waitingIn(d.store.Stats()) > 0 {
 			return send.Delivering
 		}
 	}

@@ -18,8 +18,8 @@ func MadeWay(l *deadletter.Letter) bool {
 	return kind == deadletter.Blocked || kind == deadletter.Spilled
 }
 
-// Waiting counts the letters that the queue sends.
-func Waiting(st deadletter.Stats) int64 {
+// waitingIn counts the letters that the queue sends.
+func waitingIn(st deadletter.Stats) int64 {
 	return st.Of(deadletter.Requeued, deadletter.Failed, deadletter.Blocked, deadletter.Spilled).Letters
 }
 

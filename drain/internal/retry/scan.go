@@ -81,7 +81,7 @@ func (d *disk) scanLater(now time.Time) {
 // Each block is in the order of the log.
 func (d *disk) listWaiting(now time.Time) (found scanResult, keyed []scannedKeyed, failed error) {
 	router, store := d.sender.Router, d.store.Stats()
-	missing := Waiting(store)
+	missing := waitingIn(store)
 	finalsBlock := router.Plan.FinalsBlockKeys()
 	if finalsBlock {
 		missing = store.Letters

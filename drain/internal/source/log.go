@@ -98,6 +98,11 @@ func (l *Log) Unacked() tally.Ranges {
 	return tally.Ranges{{From: at, To: l.shard.Stats().Committed}}.Without(acked)
 }
 
+// AckedAhead counts the records after the cursor that the last checkpoint covers. It does no I/O.
+func (l *Log) AckedAhead() int64 {
+	return int64(l.Layout().Within(tally.Union(l.shard.Finished())).Count())
+}
+
 // Redelivered counts accepted letters of any shard, and calls remove to take them out of the dead-letter store.
 func (l *Log) Redelivered(letters []record.Record, remove func() error) error {
 	return l.shard.Redelivered(letters, remove)
