@@ -54,6 +54,7 @@ type Account struct {
 	discardAs    tally.Kind
 	closed       bool
 	lastAccepted time.Time
+	redelivered  int64              // letters, since the start
 	removing     map[record.ID]bool // the letters in Shard.acceptedEarly that are about to leave the store
 }
 

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -31,24 +32,19 @@ func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	first := &a.shards[0].tally
-	var twins int64
-	for _, s := range a.shards { // before the letters, so that one which arrives meanwhile is not taken for unknown
-		twins += s.liveTwinsLocked()
-	}
-	letters := a.observeLettersLocked()
-	b := admin.Balance{Since: time.Unix(int64(first.Since), 0), Parked: letters.Parked + letters.Requeued}
-	b.Dead = letters.Letters - b.Parked
-	b.Parked -= letters.Backlog.Letters
+	u := a.undeliveredLocked()
+	a.observeLettersLocked()
+	b := admin.Balance{Since: time.Unix(int64(first.Since), 0), Parked: u.Parked(), Dead: u.Letters(deadletter.Dead)}
 	b.Estimated = len(unreadable) > 0 || len(a.opts.Codec.Missing()) > 0
 	losses := Losses{
 		LetterDamages: first.Store.Damages - first.Store.AcknowledgedDamages,
 		Acknowledged:  time.Unix(0, int64(first.Acknowledged)),
 	}
 	var total tally.Counts
-	for _, s := range a.shards {
-		waiting, exact := s.waitingLocked()
-		b.Waiting += waiting
-		b.Estimated = b.Estimated || !exact
+	var inLog int64
+	for i, s := range a.shards {
+		inLog += max(u.shards[i].own, u.shards[i].twins)
+		b.Estimated = b.Estimated || !u.shards[i].exact
 		b.AtLeast = b.AtLeast || s.tally.Gaps > 0 || s.tally.Total[tally.Uncounted] > 0
 		b.Delivered += int64(s.tally.Delivered)
 		total.Add(s.tally.Total)
@@ -63,10 +59,10 @@ func (a *Account) Balance(unreadable []segfile.Damage) (admin.Balance, Losses) {
 	for _, cause := range b.Causes.List() {
 		b.GivenUp += cause.Records
 	}
-	inLog := max(b.Waiting, twins) + a.skippedLocked(unreadable)
+	skipped := a.skippedLocked(unreadable)
 	lostInLog := count(tally.Expired) + count(tally.Discarded) + count(tally.OverLimit) + count(tally.Damaged)
-	b.Stored = inLog + lostInLog + count(tally.Passed) + count(tally.Inherited) - count(tally.Moved)
-	b.Waiting = inLog - twins + letters.Backlog.Letters + int64(first.Store.Locked)
+	b.Stored = inLog + skipped + lostInLog + count(tally.Passed) + count(tally.Inherited) - count(tally.Moved)
+	b.Waiting = u.Waiting() + skipped
 	compare(&b)
 	losses.Unknown = max(b.Unknown-int64(first.Store.AcknowledgedUnknown), 0)
 	return b, losses

@@ -24,6 +24,13 @@ func (a *Account) LastAccepted() time.Time {
 	return a.lastAccepted
 }
 
+// LettersAccepted returns how many letters the endpoint has accepted since the start.
+func (a *Account) LettersAccepted() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.redelivered
+}
+
 // Redelivered counts letters that the endpoint has accepted, and then calls remove. A crash between the two steps
 // leaves a surplus, which the next start takes back. The other order would leave letters missing without a trace.
 func (s *Shard) Redelivered(letters []record.Record, remove func() error) error {
@@ -56,6 +63,7 @@ func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.lastAccepted = time.Now()
+	a.redelivered += int64(len(letters))
 	a.removing = map[record.ID]bool{}
 	backlogs := a.backlogsLocked()
 	counted := map[*Shard][]record.ID{}

@@ -85,15 +85,13 @@ func (a *Account) findTwins() {
 	}
 }
 
-// observeLettersLocked returns the store's figures, and keeps their count in the tally, where version 1.2.0
-// expects it after a rollback.
-func (a *Account) observeLettersLocked() deadletter.Stats {
+// observeLettersLocked keeps the count of the letters in the tally, where version 1.2.0 expects it after a rollback.
+func (a *Account) observeLettersLocked() {
 	first, now := a.shards[0], a.opts.Letters.Stats()
 	if first.tally.Store.Letters != uint64(now.Letters) {
 		first.tally.Store.Letters = uint64(now.Letters)
 		first.noteLocked()
 	}
-	return now
 }
 
 // Unlock calls reread, which reads the letters with new keys, and counts again what those keys had hidden.
@@ -157,12 +155,21 @@ func leaving(t *tally.Tally, shard int, kind tally.Kind, letters []record.Coordi
 	return tally.Outcome{Kind: kind, Records: fresh.Count(), Ranges: fresh}
 }
 
-// Inherit adds letters from another sink or the quarantine to the store, and counts them.
+// Inherit adds letters from the quarantine to the store, and counts them.
 func (a *Account) Inherit(ctx context.Context, letters []deadletter.Letter) error {
+	return a.inherit(letters, func() error { return a.opts.Letters.Add(ctx, letters...) })
+}
+
+// Import is like Inherit for the letters of another sink. It disregards the limit of the store.
+func (a *Account) Import(ctx context.Context, letters []deadletter.Letter) error {
+	return a.inherit(letters, func() error { return a.opts.Letters.Import(ctx, letters...) })
+}
+
+func (a *Account) inherit(letters []deadletter.Letter, add func() error) error {
 	a.inheriting.Lock()
 	defer a.inheriting.Unlock()
 	fresh := a.expect(letters)
-	err := a.opts.Letters.Add(ctx, letters...)
+	err := add()
 	if err != nil {
 		fresh = slices.DeleteFunc(fresh, func(c record.Coordinate) bool { return !a.opts.Letters.Has(c.ID) })
 	}

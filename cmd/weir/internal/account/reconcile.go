@@ -3,6 +3,7 @@ package account
 import (
 	"slices"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
 )
 
@@ -103,7 +104,7 @@ func (a *Account) takeBackLeaving() {
 			s.tally.Total[span.Kind]--
 		}
 		wasGivenUp := span.Kind == tally.Expired || span.Kind == tally.Discarded || span.Kind == tally.OverLimit
-		if wasGivenUp && letter.IsBacklog() {
+		if wasGivenUp && letter.Kind() == deadletter.Spilled {
 			s.takeBackGivenUp(span.Kind, tally.Ranges{tally.Run(pos, 1)})
 		}
 	}

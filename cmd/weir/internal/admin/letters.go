@@ -92,7 +92,7 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, verb string, chang
 func (s LetterStore) Failures() iter.Seq2[deadletter.Letter, error] {
 	return func(yield func(deadletter.Letter, error) bool) {
 		for letter, err := range s.List() {
-			isBacklog := letter.IsBacklog() && !s.Removed
+			isBacklog := letter.Kind() == deadletter.Spilled && !s.Removed
 			if !isBacklog && !yield(letter, err) {
 				return
 			}
@@ -100,13 +100,11 @@ func (s LetterStore) Failures() iter.Seq2[deadletter.Letter, error] {
 	}
 }
 
-// WithoutBacklog returns the figures of a store without those records.
-func WithoutBacklog(queue deadletter.Stats) deadletter.Stats {
-	queue.Letters -= queue.Backlog.Letters
-	queue.Parked -= queue.Backlog.Letters
-	queue.Bytes -= queue.Backlog.Charged
-	queue.Backlog = deadletter.Backlog{}
-	return queue
+// failures describes the letters of Failures, for a sink that is configured.
+func failures(st deadletter.Stats) [3]deadletter.Amount {
+	return [3]deadletter.Amount{
+		st.Of(deadletter.Dead), st.Of(deadletter.Requeued), st.Of(deadletter.Failed, deadletter.Blocked),
+	}
 }
 
 // selectLetters returns the ids to change, and counts the parked records in res. It returns chunks, because one
@@ -114,7 +112,7 @@ func WithoutBacklog(queue deadletter.Stats) deadletter.Stats {
 func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *LetterResult,
 ) (chunks [][]record.ID, unreadable error) {
 	for _, id := range ids {
-		if letter, err := s.Get(id); err == nil && (letter.Parked || letter.Requeued) {
+		if letter, err := s.Get(id); err == nil && letter.Kind() != deadletter.Dead {
 			res.Parked++
 		}
 	}
@@ -122,7 +120,7 @@ func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *L
 		return slices.Collect(slices.Chunk(ids, changeChunk)), nil
 	}
 	for letter, err := range s.Failures() {
-		switch parked := letter.Parked || letter.Requeued; {
+		switch parked := letter.Kind() != deadletter.Dead; {
 		case err != nil:
 			unreadable = errors.Join(unreadable, err) // those letters are left alone
 			continue
@@ -267,16 +265,15 @@ func (c *letterCache) get() Letters {
 	for _, s := range c.stores {
 		now = append(now, s.Stats())
 	}
-	same := slices.EqualFunc(now, c.seen, func(a, b deadletter.Stats) bool {
-		a, b = WithoutBacklog(a), WithoutBacklog(b)
-		return a.Letters == b.Letters && a.Requeued == b.Requeued && a.Parked == b.Parked && a.Bytes == b.Bytes
-	})
+	same := slices.EqualFunc(now, c.seen, func(a, b deadletter.Stats) bool { return failures(a) == failures(b) })
 	if !c.read.IsZero() && (same || time.Since(c.read) < letterRefreshInterval) {
 		return c.last
 	}
 	c.last, c.seen, c.read = Letters{Letters: []Letter{}}, now, time.Now()
 	for i, s := range c.stores {
-		c.last.Records += now[i].Letters - now[i].Backlog.Letters
+		for _, some := range failures(now[i]) {
+			c.last.Records += some.Letters
+		}
 		c.last.add(s, shownLetters/len(c.stores), shownBytes/len(c.stores), c.owner)
 	}
 	return c.last
@@ -295,8 +292,8 @@ func (l *Letters) add(s LetterStore, limit, bytes int, owner bool) {
 		l.Letters = append(l.Letters, Letter{
 			ID: letter.ID.String(), Sink: s.Sink, Shard: letter.Shard, Bytes: len(letter.Payload),
 			Status: letter.Status,
-			Reason: letter.Reason, Attempts: letter.Attempts, Died: letter.Died, Requeued: letter.Requeued,
-			State: letter.State(),
+			Reason: letter.Reason, Attempts: letter.Attempts, Died: letter.Died,
+			Requeued: letter.Kind() == deadletter.Requeued, State: letter.State(),
 		})
 		limit--
 		if bytes -= len(letter.Payload); limit <= 0 || bytes < 0 {

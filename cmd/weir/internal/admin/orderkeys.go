@@ -19,6 +19,22 @@ type OrderKeys struct {
 	Longest []KeyQueue `json:"longest,omitempty"`
 	// WithoutKey counts the records since startup whose key was missing or unreadable. They keep no order.
 	WithoutKey uint64 `json:"without_key"`
+	// SpillLimit is set while no busy key can spill, and names the limit: drain.deadletter_max_bytes,
+	// sink.max_backlog_bytes, or wab.min_free_bytes for the space in the file system.
+	SpillLimit string `json:"spill_limit,omitempty"`
+}
+
+// The values of OrderKeys.SpillLimit that the drain does not supply.
+const (
+	LimitOfBacklog = "sink.max_backlog_bytes"
+	LimitOfDisk    = "wab.min_free_bytes"
+)
+
+// Spill describes the backlog that busy order keys have moved to the files of the dead-letter queue.
+type Spill struct {
+	Records   int64 `json:"records"`
+	Bytes     int64 `json:"bytes"`      // counted against drain.deadletter_max_bytes
+	FileBytes int64 `json:"file_bytes"` // their part of DeadLetters.FileBytes, as an estimate
 }
 
 // KeyQueue is the undelivered records of a key, as far as weir has read the log.

@@ -80,6 +80,15 @@ type Retention struct {
 	Gaps int `json:"gaps,omitempty"`
 }
 
+// LetterFileBytes returns the disk space of all dead-letter queues.
+func (s *Status) LetterFileBytes() int64 {
+	n := s.DeadLetters.FileBytes
+	for i := range s.RemovedSinks {
+		n += s.RemovedSinks[i].FileBytes
+	}
+	return n
+}
+
 // AvailableBytes returns the free space in the file system, plus the space that retained records give up on demand.
 func (s *Status) AvailableBytes() int64 {
 	if s.Retention == nil {
@@ -118,7 +127,7 @@ type SinkState struct {
 	Balance Balance  `json:"balance"`
 	// LastAccepted is when the endpoint last accepted a record, if it has since startup.
 	LastAccepted *time.Time `json:"last_accepted,omitempty"`
-	// HoldsSpace is set if there are several sinks and this one has the largest backlog.
+	// HoldsSpace is set if there are several sinks and this one keeps the most space in the log from being freed.
 	HoldsSpace       bool        `json:"holds_space"`
 	BacklogRecords   int64       `json:"backlog_records"`
 	BacklogBytes     int64       `json:"backlog_bytes"`
@@ -133,6 +142,8 @@ type SinkState struct {
 	OrderedBy string `json:"ordered_by,omitempty"`
 	// OrderKeys is set if the sink has drain.order_key.
 	OrderKeys *OrderKeys `json:"order_keys,omitempty"`
+	// Spill is set while busy order keys have records in the files of the dead-letter queue.
+	Spill *Spill `json:"spill,omitempty"`
 	// Fresh is set while drain.fresh_first sends new records before the backlog.
 	Fresh *Fresh `json:"fresh,omitempty"`
 	// LastSkip is when the sink last lost its oldest records to the limit.
@@ -162,8 +173,7 @@ func (s *Status) ItemsDiscarded() (n uint64) {
 // SinkShard is one sink's view of a shard. FoundRecords plus the shard's appended records equals
 // the sink's delivered, dead-lettered, expired, discarded and skipped records plus its backlog, once the
 // cursor has caught up.
-// The backlog includes records that are finished behind one that is not, and those that a
-// sink that filters by source will skip.
+// The backlog includes the records that a sink that filters by source will skip.
 type SinkShard struct {
 	Shard            int      `json:"shard"`
 	Confirmed        Position `json:"confirmed"`
@@ -424,6 +434,8 @@ type DeadLetters struct {
 	Bytes    int64 `json:"bytes"`
 	MaxBytes int64 `json:"max_bytes"`
 	Damages  int   `json:"damages"` // regions of the store that fail verification
+	// FileBytes is the disk space of the store, which also holds the spilled records.
+	FileBytes int64 `json:"file_bytes"`
 }
 
 // Quarantine counts the damage found since startup, and the reports kept on disk.

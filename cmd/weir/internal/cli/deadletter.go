@@ -203,7 +203,7 @@ func newDeadletterList(s streams) *cobra.Command {
 					}
 				default:
 					state := "dead"
-					if letter.Parked || letter.Requeued {
+					if letter.Kind() != deadletter.Dead {
 						state = "parked"
 					}
 					reason := letter.Reason
@@ -294,9 +294,22 @@ func newDeadletterExport(s streams) *cobra.Command {
 		}
 		done()
 		fmt.Fprintf(s.err, "%s exported\n", units.Count(n, "record"))
+		l.noteSpilled(s.err)
 		return err
 	})
 	return cmd
+}
+
+// noteSpilled points out the records that are in the stores, and that are no failures.
+func (l *letters) noteSpilled(w io.Writer) {
+	var n int64
+	for _, store := range l.stores {
+		n += store.Stats().Of(deadletter.Spilled).Letters
+	}
+	if n > 0 {
+		fmt.Fprintf(w, "left out: %s of busy order keys, which are backlog. To print those too, run: weir replay "+
+			"--since all --stdout\n", units.Count(n, "record"))
+	}
 }
 
 // export prints each letter of a store as a line of JSON.

@@ -6,13 +6,11 @@ import (
 	"io"
 	"io/fs"
 	"maps"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/wab/segment"
@@ -73,8 +71,8 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 	}
 	defer dir.Close() // read-only
 	say := func(format string, args ...any) { lines = append(lines, fmt.Sprintf(format, args...)) }
-	lines, unmeasured := previewDeletion(dir, cfg)
 	codec, err := codecFor(dir, cfg)
+	lines, unmeasured := previewDeletion(dir, codec, cfg)
 	if err != nil {
 		return lines, err
 	}
@@ -96,40 +94,52 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 			inventory.KeyName(id), missing[id])
 	}
 	changes, err := inventory.Changes(dir, plan, codec)
-	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		if n := changes[name].Loses; n > 0 {
-			say("sink %s will not get %d records that wait for it. They go to the sinks that take their source, "+
-				"unless those have them", name, n)
-		}
-		if n := changes[name].Gains; n > 0 {
-			say("sink %s will also get %d records that are in the log", name, n)
-		}
-	}
-	entries, failed := dir.ReadDir(".")
-	for _, e := range entries {
-		name, ok := config.ParseDeadLetterDir(e.Name)
-		if !ok || !e.Mode.IsDir() || cfg.HasSink(name) {
-			continue
-		}
-		st, unread := letterStats(filepath.Join(cfg.WAB.Dir, e.Name), codec)
-		failed = errors.Join(failed, unread)
-		if n := st.Parked + st.Requeued; n > 0 {
-			say("%d parked or requeued records of sink %s go to the sinks that take their source", n, name)
-		}
-		if n := st.Letters - st.Parked - st.Requeued; n > 0 {
-			say("%d dead letters of sink %s stay until you run weir deadletter requeue or drop with --sink-name %[2]s",
-				n, name)
+	handovers, unread := inventory.Handovers(dir, plan, codec)
+	lines = append(lines, describeChanges(changes, handovers)...)
+	return lines, errors.Join(unmeasured, err, unread)
+}
+
+// describeChanges says where the undelivered records go, first those in the log or spilled, and then the other letters.
+func describeChanges(inLog map[string]inventory.Change, handovers []inventory.Handover) (lines []string) {
+	sayIfAny := func(n int64, format string, args ...any) {
+		if n > 0 {
+			lines = append(lines, fmt.Sprintf(format, args...))
 		}
 	}
-	return lines, errors.Join(unmeasured, err, failed)
+	loses := map[string]int64{}
+	for name, change := range inLog {
+		loses[name] = change.Loses
+	}
+	for _, h := range handovers {
+		loses[h.Sink] += h.Spilled
+	}
+	for _, name := range slices.Sorted(maps.Keys(loses)) {
+		sayIfAny(loses[name], "sink %s will not get %d records that wait for it. They go to the sinks that take their "+
+			"source, unless those have them", name, loses[name])
+		sayIfAny(inLog[name].Gains, "sink %s will also get %d records that are in the log", name, inLog[name].Gains)
+	}
+	for _, h := range handovers {
+		for _, heir := range slices.Sorted(maps.Keys(h.Gains)) {
+			sayIfAny(h.Gains[heir], "sink %s will also get %d records that sink %s has spilled", heir, h.Gains[heir], h.Sink)
+		}
+		sayIfAny(h.Parked, "%d parked or requeued records of sink %s go to the sinks that take their source", h.Parked,
+			h.Sink)
+		sayIfAny(h.Dead, "%d dead letters of sink %s go to the sinks that take their source, and still hold back "+
+			"their order keys", h.Dead, h.Sink)
+		if h.Removed {
+			sayIfAny(h.Staying, "%d dead letters of sink %s stay until you run weir deadletter requeue or drop with "+
+				"--sink-name %[2]s", h.Staying, h.Sink)
+		}
+	}
+	return lines
 }
 
 // previewDeletion says which retained records a start or a reload with cfg deletes.
-func previewDeletion(dir *vfs.Dir, cfg *config.Config) (lines []string, err error) {
+func previewDeletion(dir *vfs.Dir, codec *segment.Codec, cfg *config.Config) (lines []string, err error) {
 	if cfg.File == "" && !cfg.IsSet("wab.retention") {
 		return nil, nil // the daemon takes that for a forgotten --config, and keeps them
 	}
-	deletion, err := inventory.RetentionLoss(dir, &cfg.WAB, cfg.WAB.Retention, time.Now())
+	deletion, err := inventory.RetentionLoss(dir, codec, &cfg.WAB, cfg.WAB.Retention, time.Now())
 	if deletion.Records > 0 {
 		return []string{fmt.Sprintf("weir deletes %v. No replay can send them afterwards", deletion)}, err
 	}
@@ -147,17 +157,4 @@ func codecFor(dir *vfs.Dir, cfg *config.Config) (*segment.Codec, error) {
 		return nil, err
 	}
 	return cfg.WAB.Codec()
-}
-
-func letterStats(path string, codec *segment.Codec) (deadletter.Stats, error) {
-	dir, err := vfs.OpenDir(path)
-	if err != nil {
-		return deadletter.Stats{}, err
-	}
-	defer dir.Close() // read-only
-	store, err := deadletter.Open(dir, deadletter.Options{Codec: codec, ReadOnly: true})
-	if err != nil {
-		return deadletter.Stats{}, err
-	}
-	return store.Stats(), store.Close()
 }

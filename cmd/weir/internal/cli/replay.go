@@ -35,6 +35,8 @@ const (
 	// The garbage collector runs rarely. Its soft limit leaves room for the program's code within 100 MiB.
 	replayGCPercent   = 400
 	replayMemoryLimit = 56 << 20
+	// Each record that is taken from a dead-letter queue is in several indexes.
+	replayMemoryPerLetter = 768
 )
 
 type replayFlags struct {
@@ -72,7 +74,7 @@ func newReplay(s streams) *cobra.Command {
 	flags.BoolVar(&f.stdout, "stdout", false, "print JSON lines instead of sending; implies --include-undelivered")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "check the sink's settings and the records, and send nothing")
 	flags.BoolVar(&f.undelivered, "include-undelivered", false,
-		"also send the records that are waiting, dead-lettered or given up")
+		"also send the records that are waiting, spilled, parked, dead-lettered or given up")
 	flags.StringSliceVar(&f.unrouted, "include-unrouted", nil, "also send the records that are skipped because "+
 		"the routes have changed, or with =SOURCE only those of that source")
 	flags.Lookup("include-unrouted").NoOptDefVal = replay.AllSources
@@ -200,10 +202,13 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 		if err := storeCursors(ctx, cfg); err != nil {
 			return err
 		}
+	} else {
+		o.Letters = to.takesLetters
 	}
 	plan, err := replay.NewPlan(ctx, o)
 	var earlier *replay.Earlier
 	if err == nil {
+		defer plan.Close()
 		earlier, err = replay.FindEarlier(ctx, o)
 	}
 	if ctx.Err() != nil {
@@ -215,6 +220,10 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if err != nil {
 		return err
 	}
+	if f.undelivered {
+		plan.Missing = append(plan.Missing, replay.Quarantined(dir)...)
+	}
+	debug.SetMemoryLimit(replayMemoryLimit + int64(plan.Letters())*replayMemoryPerLetter)
 	f.printPlan(s.err, plan, to, o)
 	printEarlier(s.err, earlier)
 	meter := newReplayMeter(s, f.stdout)

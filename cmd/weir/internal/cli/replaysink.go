@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -95,6 +96,18 @@ func (d destination) routing() func(config.Route) config.Routing {
 		}
 		return config.Unrouted
 	}
+}
+
+// takesLetters implements replay.Options.Letters. A sink gets its own letters, and those that the daemon would hand
+// over. Those of another sink are older than what it has been sent.
+func (d destination) takesLetters(sink string, r config.Route) bool {
+	if d.sink == nil || d.foreign || sink == d.sink.Name {
+		return true
+	}
+	keepsThem := func(other *config.Sink) bool {
+		return other.Name == sink && d.config.RoutingOf(other, r) != config.Elsewhere
+	}
+	return !slices.ContainsFunc(d.config.AllSinks(), keepsThem)
 }
 
 // isSink reports whether a sink of the daemon delivers to d.

@@ -38,6 +38,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 			fmt.Fprintf(w, "new records\tsent first, with a delay of %.1f s\n", s.Fresh.DelaySeconds)
 		}
 		printKeyQueues(w, s.OrderKeys)
+		printSpill(w, s)
 		if s.LastAccepted != nil {
 			fmt.Fprintf(w, "delivered\tlast %s ago\n", units.RoundTime(max(now.Sub(*s.LastAccepted), 0)))
 		}
@@ -51,8 +52,12 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	}
 	fmt.Fprintf(w, "acks\tp50 %s, p99 %s; %s acked\n", seconds(st.Producers.AckP50Seconds),
 		seconds(st.Producers.AckP99Seconds), units.Count(acked, "record"))
-	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s\n", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
+	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
+	if n := st.LetterFileBytes(); n > 0 {
+		fmt.Fprintf(w, "; dead-letter files %s", humanSize(n))
+	}
+	fmt.Fprintln(w)
 	printFileSystem(w, st.FileSystem)
 	fmt.Fprintf(w, "replay\t%s\n", describeRetention(st.Retention, now))
 	for _, r := range st.Replays {
@@ -95,6 +100,19 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		}
 	}
 	return printShards(out, st, now)
+}
+
+// printSpill writes a row if busy order keys have spilled records.
+func printSpill(w io.Writer, s *admin.SinkState) {
+	if s.Spill == nil {
+		return
+	}
+	fmt.Fprintf(w, "spilled\t%s, which count as %s in the dead-letter queue", units.Count(s.Spill.Records, "record"),
+		humanSize(s.Spill.Bytes))
+	if keys := s.OrderKeys; keys != nil && keys.SpillLimit != "" {
+		fmt.Fprintf(w, "; %s allows no more", keys.SpillLimit)
+	}
+	fmt.Fprintln(w)
 }
 
 // printFiles writes the rows of the status table for the tailed files.

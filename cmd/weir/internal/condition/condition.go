@@ -118,6 +118,7 @@ type Facts struct {
 	LastOutage     string    // describes the last outage, if it is over
 	LastDamage     time.Time // when the newest damage in the quarantine was found
 	Growth         float64   // of the log, in bytes per second
+	LetterGrowth   float64   // of the dead-letter files, likewise
 	MinFree        int64     // wab.min_free_bytes
 	SendersRefused bool      // lately; the lines of tailed files are retried, not refused
 	ReloadError    string    // why the last reload failed, if it did
@@ -131,7 +132,8 @@ type Sink struct {
 	Losses account.Losses
 	Progress
 	RateLimits []string // the settings that limit the rate of delivery
-	Hold       string   // why the default sink may not take the records, and how to proceed
+	Hold       string   // why the sink may not deliver yet, and how to proceed
+	SpillRoom  int64    // the disk space that a spill in progress may still take
 }
 
 // judge collects the conditions of a status.

@@ -145,6 +145,10 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 	if s.hasFailed() || causeOf(worst) != mayPass {
 		remedy = advice(worst)
 	}
+	if worst.State == "deadletter_full" && s.st.LowSpace && s.queueHasRoom() {
+		remedy = "A record has failed, and the file system has no room for those that wait for it. Free some space, " +
+			"or see weir deadletter list"
+	}
 	s.report(outages[causeOf(worst)], level, fact, remedy)
 }
 
@@ -206,9 +210,13 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 		why = "weir is catching up, and needs about " + units.RoundTime(seconds(left)) + " more"
 	}
 	why = cmp.Or(s.limitHint(), s.orderHint(), why)
-	if busy := s.busyKey(); busy != "" {
-		s.reportKey("behind", fact, busy+cmp.Or(s.limitHint(), s.orderHint(), "Other keys take turns with it"))
+	busy, atLimit := s.busyKey(), s.spillLimit()
+	if busy != "" {
+		s.reportKey("behind", fact, busy+cmp.Or(atLimit, s.limitHint(), s.orderHint(), "Other keys take turns with it"))
 		return
+	}
+	if atLimit != "" && s.state.Spill != nil {
+		why = atLimit
 	}
 	if fresh := s.state.Fresh; fresh != nil {
 		why = fmt.Sprintf("New records are sent first, with a delay of %.1f s. %s", fresh.DelaySeconds, why)

@@ -27,8 +27,9 @@ func (j *judge) intake() {
 		}
 		j.add(admin.Condition{
 			Name: "disk_full", Level: admin.Bad, Fact: "The file system is full.",
-			Remedy: fmt.Sprintf("It has %s free, less than %s. Free some space outside %s; "+
-				"weir recovers automatically", units.RoundSize(st.FreeBytes), needed, st.DataDir),
+			Remedy: fmt.Sprintf("It has %s free, less than %s.%s Free some space outside %s; "+
+				"weir recovers automatically", units.RoundSize(st.FreeBytes), needed,
+				j.letterFiles(" Dead-letter files take %s until their records are delivered or dropped."), st.DataDir),
 		})
 	} else if st.Full {
 		j.add(admin.Condition{

@@ -80,3 +80,28 @@ func (s sinkJudge) busyKey() string {
 	}
 	return ""
 }
+
+// spillLimit says which limit keeps the records of busy keys in the log, and what to do. It returns "" if none does.
+func (s sinkJudge) spillLimit() string {
+	const effect = ", so further records of a busy key stay in the log, and other keys wait behind them. "
+	keys := s.state.OrderKeys
+	switch {
+	case keys == nil || keys.SpillLimit == "":
+		return ""
+	case keys.SpillLimit == admin.LimitOfBacklog:
+		return "The backlog is near sink.max_backlog_bytes" + effect + "Raise that limit, then run: weir reload"
+	case keys.SpillLimit == admin.LimitOfDisk:
+		return "The file system has no room for a spill besides wab.max_bytes and wab.min_free_bytes" + effect +
+			"Free some space, or lower wab.max_bytes and run: weir reload"
+	}
+	return "A spill may take only half of " + keys.SpillLimit + effect + "Raise that limit, then run: weir reload"
+}
+
+// queueHasRoom reports whether the limit of the dead-letter queue allows more records of stuck keys.
+func (s sinkJudge) queueHasRoom() bool {
+	used := s.state.DeadLetters.Bytes
+	if s.state.Spill != nil {
+		used += s.state.Spill.Bytes
+	}
+	return used < s.state.DeadLetters.MaxBytes/2
+}

@@ -2,6 +2,7 @@ package condition
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -77,7 +78,8 @@ func nearlyFull(used, limit int64) bool { return limit > 0 && used >= limit/5*4 
 // growing reports whether the log grows because a backlog does. A log whose sinks keep up grows too, but only
 // until its segment is full and is recycled.
 func (j *judge) growing() bool {
-	return j.Growth > 0 && slices.ContainsFunc(j.sinks(), func(s sinkJudge) bool {
+	takesMoreSpace := j.Growth > 0 || j.Growth+j.LetterGrowth > 0
+	return takesMoreSpace && slices.ContainsFunc(j.sinks(), func(s sinkJudge) bool {
 		return s.lag() >= lateAfter && s.state.Balance.ClearSeconds == 0
 	})
 }
@@ -99,16 +101,17 @@ func (j *judge) space() {
 			Remedy: j.used() + j.holder() + ". Pushes are refused at the limit. " + moreSpace,
 		})
 	}
-	left, limit, remedy := st.MaxBytes-st.UsedBytes, "log", moreSpace
-	if free := st.AvailableBytes() - max(j.MinFree, 0); st.DiskBytes > 0 && free < left {
-		left = free
+	left, limit, remedy := j.secondsUntilLogIsFull(), "log", moreSpace
+	free := st.AvailableBytes() - max(j.MinFree, 0)
+	if onDisk := secondsToFill(free, j.Growth+j.LetterGrowth); st.DiskBytes > 0 && onDisk < left {
+		left = onDisk
 		limit = "file system"
 		remedy = "Restore delivery, or free some space outside " + st.DataDir
 	}
-	if !j.growing() || float64(left)/j.Growth >= fullWarn.Seconds() {
+	if !j.growing() || left >= fullWarn.Seconds() {
 		return
 	}
-	full := max(seconds(float64(left)/j.Growth).Round(time.Minute), time.Minute)
+	full := max(seconds(left).Round(time.Minute), time.Minute)
 	level := admin.Warn
 	if full < fullBad {
 		level = admin.Bad
@@ -120,18 +123,49 @@ func (j *judge) space() {
 	})
 }
 
+// secondsUntilLogIsFull allows for a spill, which takes the growth of a backlog until its own room is used up.
+func (j *judge) secondsUntilLogIsFull() float64 {
+	room := j.st.MaxBytes - j.st.UsedBytes
+	byItself := secondsToFill(room, j.Growth)
+	if !slices.ContainsFunc(j.st.Sinks, func(s admin.SinkState) bool { return s.Spill != nil }) {
+		return byItself
+	}
+	for _, s := range j.Sinks {
+		room += s.SpillRoom
+	}
+	return min(byItself, secondsToFill(room, j.Growth+j.LetterGrowth))
+}
+
+func secondsToFill(bytes int64, perSecond float64) float64 {
+	if perSecond <= 0 {
+		return math.Inf(1)
+	}
+	return float64(bytes) / perSecond
+}
+
 func (j *judge) goodSpace() string {
 	switch {
 	case j.growing():
 		return "The log has space for more than a day at this rate."
-	case j.Growth > 0:
+	case j.Growth > 0, j.LetterGrowth > 0:
 		return "The log has space."
 	}
 	return "The log has space and is not growing."
 }
 
 func (j *judge) used() string {
-	return fmt.Sprintf("%s of %s used", units.RoundSize(j.st.UsedBytes), units.RoundSize(j.st.MaxBytes))
+	return fmt.Sprintf("%s of %s used", units.RoundSize(j.st.UsedBytes), units.RoundSize(j.st.MaxBytes)) +
+		j.letterFiles(", and %s in dead-letter files")
+}
+
+// letterFiles formats the size of the dead-letter files. It returns "" if they are small compared with the log.
+func (j *judge) letterFiles(format string) string {
+	const leastShare = 10
+	bytes := j.st.LetterFileBytes()
+	if bytes <= j.st.UsedBytes/leastShare {
+		return ""
+	}
+	return fmt.Sprintf(format, units.RoundSize(bytes))
 }
 
 // holder names the sink that keeps the log from freeing space, if there are several.

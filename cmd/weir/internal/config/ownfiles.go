@@ -18,7 +18,7 @@ func (c *Config) OwnFiles() service.OwnFiles {
 		"source-weida-*", "sink-file-"+strings.Repeat("[0-9a-f]", 16)+"*",
 		"other-sink", "history", "replay-*.resume")
 	for _, queue := range []string{"deadletter/", "deadletter.*/", "deadletter/dropped/", "deadletter.*/dropped/"} {
-		own.Patterns = append(own.Patterns, queue, queue+"LOCK", queue+"letters_*")
+		own.Patterns = append(own.Patterns, queue, queue+"LOCK", queue+"letters_*", queue+"reserve")
 	}
 	for _, s := range c.AllSinks() {
 		switch o := s.byType[s.Type].Options.(type) {

@@ -44,7 +44,7 @@ func (l *limits) admit(bytes int64) bool {
 		if limit == 0 {
 			continue
 		}
-		left := limit - v.backlogBytes()
+		left := limit - v.account.Undelivered().LimitBytes()
 		if left <= 0 && s.WhenFull == config.SkipOldest {
 			signal(v.overLimit)
 			left = limit / skipShare
@@ -86,13 +86,6 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-func (v *delivery) backlogBytes() (n int64) {
-	for _, s := range v.shards {
-		n += s.Stats().BacklogBytes
-	}
-	return n + v.dead.Stats().Backlog.Bytes
-}
-
 // skipOldest keeps the backlog of sink i within its limit, if it is set to, until ctx is done.
 func (l *limits) skipOldest(ctx context.Context, i int) {
 	v := l.sinks.deliveries[i]
@@ -106,7 +99,7 @@ func (l *limits) skipOldest(ctx context.Context, i int) {
 		cfg := l.settings.config()
 		s := cfg.AllSinks()[i]
 		limit := s.BacklogLimit(l.storage.wab.MaxBytes())
-		if s.WhenFull != config.SkipOldest || v.backlogBytes() < limit {
+		if s.WhenFull != config.SkipOldest || v.account.Undelivered().LimitBytes() < limit {
 			continue
 		}
 		n, err := v.discard(ctx, tally.OverLimit, limit-limit/skipShare)

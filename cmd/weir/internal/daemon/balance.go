@@ -75,9 +75,11 @@ func (set *sinkSet) closeFormerAccounts(plan *inventory.Plan, former cursors) {
 		_ = heir.Store() // the log reports the failure
 	}
 	for _, shard := range set.storage.wab.Shards() {
-		if !plan.UsesCursor(config.LogCursor) && len(shard.Note().Data) > 0 {
+		// Its finished ranges end too. They cover records that were only spilled, whose letters are handed over next.
+		hasAccount := len(shard.Note().Data) > 0 || len(shard.Finished()) > 0
+		if !plan.UsesCursor(config.LogCursor) && hasAccount {
 			at, marks := shard.Cursor()
-			shard.ConfirmWithNote(at, marks, shard.Finished(), cursorfile.Note{})
+			shard.ConfirmWithNote(at, marks, nil, cursorfile.Note{})
 			_ = shard.StoreCursor() // likewise
 		}
 	}
@@ -126,12 +128,15 @@ type waitingTrend struct {
 }
 
 type waitingSample struct {
-	at      time.Time
-	records int64
+	at              time.Time
+	records         int64
+	spilled         int64 // their part that is spilled
+	lettersAccepted int64 // since the start
 }
 
 // observe adds a sample. It returns the seconds until the backlog is gone if that shrinks, and otherwise 0.
-func (t *waitingTrend) observe(records int64, now time.Time) (clearSeconds float64) {
+func (t *waitingTrend) observe(latest waitingSample) (clearSeconds float64) {
+	records, now := latest.records, latest.at
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if records == 0 { // the next backlog has its own trend
@@ -139,7 +144,7 @@ func (t *waitingTrend) observe(records int64, now time.Time) (clearSeconds float
 	}
 	t.samples = slices.DeleteFunc(t.samples, func(s waitingSample) bool { return now.Sub(s.at) > longestTrend })
 	if n := len(t.samples); n == 0 || now.Sub(t.samples[n-1].at) >= watchInterval/2 {
-		t.samples = append(t.samples, waitingSample{now, records})
+		t.samples = append(t.samples, latest)
 	}
 	// From the peak on, so that the outage before a recovery does not count.
 	peak := t.samples[0]
@@ -148,8 +153,18 @@ func (t *waitingTrend) observe(records int64, now time.Time) (clearSeconds float
 			peak = s
 		}
 	}
-	if took := now.Sub(peak.at); took >= shortestTrend && records < peak.records {
-		return float64(records) * took.Seconds() / float64(peak.records-records)
+	took := now.Sub(peak.at)
+	if took < shortestTrend || records >= peak.records {
+		return 0
 	}
-	return 0
+	clearSeconds = float64(records) * took.Seconds() / float64(peak.records-records)
+	if latest.spilled == 0 {
+		return clearSeconds
+	}
+	// Other keys pass a busy one, and their rate says nothing about its queue.
+	accepted := latest.lettersAccepted - peak.lettersAccepted
+	if accepted == 0 {
+		return 0
+	}
+	return max(clearSeconds, float64(latest.spilled)*took.Seconds()/float64(accepted))
 }

@@ -233,7 +233,7 @@ func (d *Daemon) openAdmin(cfg config.Config) (err error) {
 		Erase:        d.eraser.erase,
 		Log:          d.storage.wab,
 		PreviewErase: func(until time.Time) (admin.Erasure, error) {
-			return inventory.ErasureLoss(d.storage.data, d.storage.wab, until)
+			return inventory.ErasureLoss(d.storage.data, cfg.WAB.Dir, d.storage.codec, d.storage.wab, until)
 		},
 	}
 	cfg.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
@@ -303,6 +303,7 @@ func (d *Daemon) startChores(ctx context.Context) chores {
 			wg.Go(func() { d.sinks.forward(ctx, store) })
 		}
 	}
+	wg.Go(func() { d.sinks.compactLetters(ctx) })
 	wg.Go(func() { d.reporter.watch(ctx) })
 	wg.Go(func() { d.reloader.secrets.Run(ctx) })
 	for i, v := range d.sinks.deliveries {
@@ -327,6 +328,10 @@ func (d *Daemon) serve(ctx context.Context, serveErrs <-chan error) error {
 			return err
 		case err := <-d.sinks.lost:
 			return err
+		case removed := <-d.sinks.handedOver:
+			if err := d.sinks.releaseHeirs(removed); err != nil {
+				return err
+			}
 		case <-beat.Next():
 			if err := d.keyStore.lookForKeys(); err != nil {
 				return err

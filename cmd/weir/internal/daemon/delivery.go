@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,8 +35,6 @@ type delivery struct {
 	overLimit  chan struct{} // capacity 1; signaled when the backlog is over its limit
 	sentJSON   atomic.Bool   // without a configured Content-Type
 
-	foundSpilled []uint64 // by shard, the backlog in the dead-letter queue at the start
-
 	listingDrops sync.Mutex // held during dropped.Add
 
 	mu        sync.Mutex
@@ -45,6 +45,11 @@ type delivery struct {
 	running   context.Context // done once drain is told to stop; guarded by mu
 	skippedAt time.Time       // when records were last skipped at the limit; guarded by mu
 	before    drain.Stats     // totals of the drains that were replaced; guarded by mu
+	// foundSpilled has, by shard, the spilled records that were there at the start or came from another sink; guarded
+	// by mu.
+	foundSpilled []uint64
+	// handovers says why the drain is held, by the removed sink whose letters it awaits; guarded by mu.
+	handovers map[string]string
 	// See condition.Progress; guarded by mu.
 	tryingSince, firstFailure time.Time
 
@@ -61,8 +66,10 @@ func (v *delivery) open(sink sinks.Sink, opts drain.Options) error {
 		return errors.Join(err, sink.Close())
 	}
 	v.useLocked(d, sink, opts) // nobody else has v yet
+	v.handovers = map[string]string{}
+	left := v.account.Undelivered()
 	for shard := range v.shards {
-		v.foundSpilled = append(v.foundSpilled, uint64(v.dead.BacklogOf(shard).Letters))
+		v.foundSpilled = append(v.foundSpilled, uint64(left.Backlog(shard).Spilled))
 	}
 	return nil
 }
@@ -135,7 +142,7 @@ func (v *delivery) replace(sink sinks.Sink, opts drain.Options) error {
 	v.mu.Lock()
 	v.before = total(v.before, v.drain.Stats())
 	v.useLocked(next, sink, opts)
-	if v.paused {
+	if v.isPausedLocked() {
 		next.Pause()
 	}
 	v.mu.Unlock()
@@ -147,16 +154,63 @@ func (v *delivery) replace(sink sinks.Sink, opts drain.Options) error {
 var errDrainLost = errors.New("delivery stopped")
 
 func (v *delivery) pause(yes bool) {
+	v.changePause(func() { v.paused = yes })
+}
+
+// awaitHandover holds the drain for the letters of a removed sink. An empty reason ends that.
+func (v *delivery) awaitHandover(removed, reason string) {
+	v.changePause(func() {
+		delete(v.handovers, removed)
+		if reason != "" {
+			v.handovers[removed] = reason
+		}
+	})
+}
+
+// awaits reports whether the drain is held for the letters of a removed sink.
+func (v *delivery) awaits(removed string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.paused && !yes {
-		v.tryingSince = time.Now()
+	return v.handovers[removed] != ""
+}
+
+// handoverHold returns why the drain awaits a handover, or "".
+func (v *delivery) handoverHold() string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.handovers) == 0 {
+		return ""
 	}
-	v.paused = yes
-	if yes {
+	return slices.Min(slices.Collect(maps.Values(v.handovers)))
+}
+
+func (v *delivery) isPausedLocked() bool { return v.paused || len(v.handovers) > 0 }
+
+// changePause calls change with the lock held, and then pauses or resumes the drain.
+func (v *delivery) changePause(change func()) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	wasPaused := v.isPausedLocked()
+	change()
+	switch isPaused := v.isPausedLocked(); {
+	case isPaused == wasPaused:
+	case isPaused:
 		v.drain.Pause()
-	} else {
+	default:
+		v.tryingSince = time.Now()
 		v.drain.Resume()
+	}
+}
+
+// noteFound takes the shard of each spilled record that has come from another sink.
+func (v *delivery) noteFound(shards []int) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	for _, shard := range shards {
+		if shard < 0 || shard >= len(v.foundSpilled) {
+			shard = 0 // as the drain counts it
+		}
+		v.foundSpilled[shard]++
 	}
 }
 

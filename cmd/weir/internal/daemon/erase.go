@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -109,12 +110,12 @@ func (er *eraser) eraseLog(ctx context.Context, until time.Time, wait time.Durat
 
 // awaitSpilled waits for the backlog that busy order keys have spilled, as eraseLog does for that in the log.
 func awaitSpilled(ctx context.Context, store admin.LetterStore, until, deadline time.Time) error {
-	if store.Removed || store.Stats().Backlog.Letters == 0 {
+	if store.Removed || store.Stats().Of(deadletter.Spilled).Letters == 0 {
 		return nil
 	}
 	var awaited []record.ID
 	for letter, err := range store.List() {
-		if err == nil && letter.IsBacklog() && !letter.Appended.After(until) { // eraseLetters reports damage
+		if err == nil && letter.Kind() == deadletter.Spilled && !letter.Appended.After(until) { // eraseLetters reports damage
 			awaited = append(awaited, letter.ID)
 		}
 	}

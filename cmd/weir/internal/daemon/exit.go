@@ -62,25 +62,14 @@ func (sd *shutdown) hasWork() bool {
 		return true
 	}
 	handsOver := func(store admin.LetterStore) bool {
-		st := store.Stats()
-		return st.Parked+st.Requeued > 0 && len(sd.sinks.holds) == 0
+		return account.OfRemoved(store.Store).HasWork() && len(sd.sinks.holds) == 0
 	}
 	return slices.ContainsFunc(sd.sinks.removed, handsOver) ||
 		slices.ContainsFunc(sd.sinks.deliveries, (*delivery).hasWork)
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
-func (v *delivery) hasWork() bool { return v.undelivered() > 0 && !v.stats().Paused }
-
-// undelivered counts the backlog and the letters that are retried.
-func (v *delivery) undelivered() int64 {
-	backlog := int64(0)
-	for _, s := range v.shards { // before the letters, which come from it
-		backlog += s.Stats().BacklogRecords
-	}
-	dead := v.dead.Stats()
-	return backlog + dead.Parked + dead.Requeued
-}
+func (v *delivery) hasWork() bool { return v.account.Undelivered().HasWork() && !v.stats().Paused }
 
 // remains counts what is not delivered.
 type remains struct {
@@ -95,13 +84,19 @@ func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
 // remaining leaves out the quarantine. It does no I/O, so it works on a disk that hangs.
 func (sd *shutdown) remaining() (r remains) {
 	r.UnreadBytes, r.UnreadablePaths = sd.inputs.sources.UnreadFiles()
-	for _, s := range sd.storage.wab.Shards() {
-		r.Backlog += s.Stats().BacklogRecords
+	largest := make([]int64, len(sd.storage.wab.Shards())) // of the sinks' backlogs, which have the same records
+	for _, v := range sd.sinks.deliveries {
+		left := v.account.Undelivered()
+		for shard := range largest {
+			largest[shard] = max(largest[shard], left.Backlog(shard).Records)
+		}
+		r.AddQueue(left.Queue(), false)
 	}
-	for _, store := range sd.sinks.letters() {
-		queue := store.Stats()
-		r.Backlog += queue.Backlog.Letters
-		r.AddQueue(lettersStatus(admin.WithoutBacklog(queue)), store.Removed)
+	for _, records := range largest {
+		r.Backlog += records
+	}
+	for _, store := range sd.sinks.removed {
+		r.AddQueue(account.OfRemoved(store.Store).Queue(), true)
 	}
 	r.MissingKeys = len(sd.storage.codec.Missing())
 	bySink := map[string]account.Losses{}
@@ -109,7 +104,7 @@ func (sd *shutdown) remaining() (r remains) {
 		_, losses := v.account.Balance(nil)
 		bySink[v.name] = losses
 		r.lost += losses.Records()
-		state := v.status(0, false)
+		state := v.status(v.account.Undelivered(), 0, false)
 		r.ItemsDiscarded += state.ItemsDiscarded()
 	}
 	r.Losses = completion.Losses(condition.OfLosses(bySink))

@@ -3,10 +3,11 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
-	"time"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -15,110 +16,133 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// A record outside the log gets to a sink as a requeued letter, which keeps the id it was acked with.
-// That is the way for the letters of a sink that was removed or no longer takes their source, and for
-// records that come back from quarantine.
+// The letters of a sink that was removed, or that no longer takes their source, move to other sinks. Package account
+// says which go where. They move before any drain starts, because they are older than the records of their keys in
+// the log. Each chunk is synced at its heirs before it leaves its store, so a crash only repeats a chunk.
 
+// handOverRecords and handOverBytes limit a chunk.
 const (
-	// handOverRecords and handOverBytes limit the letters that are moved at once.
-	handOverRecords = 1000
+	handOverRecords = 4000
 	handOverBytes   = 4 << 20
-	// letterOverhead is more than a store charges for a letter besides its payload.
-	letterOverhead = 2 << 10
-	// retryInterval is the pause before background work is tried again.
-	retryInterval = time.Second
 )
 
-// requeue durably gives each letter to the sinks that take its source. If wait is set, it waits for
-// space in their stores.
-func (set *sinkSet) requeue(ctx context.Context, letters []deadletter.Letter, wait bool) error {
-	for _, v := range set.deliveries {
-		own := slices.DeleteFunc(slices.Clone(letters),
-			func(l deadletter.Letter) bool { return !v.sources.Has(l.Source) })
-		for len(own) > 0 {
-			n, err := v.requeueSome(ctx, own)
-			if errors.Is(err, deadletter.ErrFull) && wait {
-				v.log.Warn("records are waiting for space in the dead-letter store", "error", err)
-				if beat.Sleep(ctx, retryInterval) {
-					continue
-				}
-			}
-			if err != nil {
-				return err
-			}
-			own = own[n:]
-		}
+func keepsNothing(record.Source) bool { return false }
+
+// heirs returns an Heir for each delivery.
+func (set *sinkSet) heirs() (all []*account.Heir) {
+	cfg := set.settings.config()
+	for i, s := range cfg.AllSinks() {
+		all = append(all, set.deliveries[i].account.Heir(cfg.DrainOf(s)))
 	}
-	return nil
+	return all
 }
 
-// requeueSome requeues as many of the first letters as fit, and returns their number.
-func (v *delivery) requeueSome(ctx context.Context, letters []deadletter.Letter) (int, error) {
-	st := v.dead.Stats()
-	var ids []record.ID
-	for i := range letters {
-		if st.Bytes += int64(len(letters[i].Payload)) + letterOverhead; i > 0 && st.Bytes > st.MaxBytes {
-			break
-		}
-		letters[i].Requeued, letters[i].Parked, letters[i].Strikes = true, false, 0
-		ids = append(ids, letters[i].ID)
-	}
-	added := v.account.Inherit(ctx, letters[:len(ids)])
-	// This wakes the drain, and covers letters that the store had. The others may be delivered by now.
-	if _, err := v.dead.Requeue(ctx, ids...); err != nil && !errors.Is(err, deadletter.ErrNotFound) {
-		return 0, err
-	}
-	return len(ids), added
-}
-
-// handOver moves the parked and requeued letters for which leaves is true from a store to the sinks
-// that take their source, and returns their number.
-func (set *sinkSet) handOver(ctx context.Context, from *deadletter.Store, leaves func(record.Source) bool, wait bool,
+// handOver moves the letters of a store whose sink takes only the sources for which keeps is true, and returns their
+// number. It stops at the first failure, so the heirs never get a letter without the earlier ones. Only damage is
+// passed over, which the store itself reports.
+func (set *sinkSet) handOver(ctx context.Context, from *deadletter.Store, keeps func(record.Source) bool,
 ) (moved int, err error) {
-	for refs := from.Waiting(func(deadletter.Ref, *deadletter.Letter) bool { return true }); len(refs) > 0; {
-		read, unread := from.ReadWaiting(refs[:min(len(refs), handOverRecords)], handOverBytes)
-		refs, err = refs[len(read):], errors.Join(err, unread)
-		var letters []deadletter.Letter
-		var ids []record.ID
-		for _, l := range read {
-			if l != nil && leaves(l.Source) {
-				letters, ids = append(letters, *l), append(ids, l.ID)
-			}
-		}
-		if err := set.requeue(ctx, letters, wait); err != nil {
+	var chunk []account.Transfer
+	bytes := 0
+	heirs := set.heirs()
+	for t, err := range account.Transfers(account.ToHandOver(from, heirs), keeps, heirs) {
+		if err != nil && !isDamage(err) {
 			return moved, err
 		}
-		set.countMoved(from, letters)
-		if err := from.Delivered(ctx, ids...); err != nil {
+		if err != nil || t.Stays {
+			continue
+		}
+		chunk = append(chunk, t)
+		bytes += len(t.Letter.Payload)
+		if len(chunk) < handOverRecords && bytes < handOverBytes {
+			continue
+		}
+		if err := set.moveChunk(ctx, from, chunk); err != nil {
 			return moved, err
 		}
-		moved += len(ids)
+		moved += len(chunk)
+		chunk = nil
+		bytes = 0
 	}
-	return moved, err
+	if err := set.moveChunk(ctx, from, chunk); err != nil {
+		return moved, err
+	}
+	return moved + len(chunk), nil
 }
 
-// countMoved takes letters out of the balance of the sink whose store they leave, if it is still configured.
-func (set *sinkSet) countMoved(from *deadletter.Store, letters []deadletter.Letter) {
-	var moved []record.Coordinate
-	for i := range letters {
-		moved = append(moved, letters[i].Coordinate)
+func isDamage(err error) bool {
+	_, corrupt := errors.AsType[*deadletter.CorruptError](err)
+	return corrupt
+}
+
+func (set *sinkSet) moveChunk(ctx context.Context, from *deadletter.Store, chunk []account.Transfer) error {
+	if len(chunk) == 0 {
+		return nil
+	}
+	byHeir := make([][]deadletter.Letter, len(set.deliveries))
+	var ids []record.ID
+	var leaving []record.Coordinate
+	for _, t := range chunk {
+		ids = append(ids, t.Letter.ID)
+		leaving = append(leaving, t.Letter.Coordinate)
+		for _, heir := range t.To {
+			byHeir[heir] = append(byHeir[heir], t.Letter)
+		}
+	}
+	for i, v := range set.deliveries {
+		if err := v.inherit(ctx, byHeir[i]); err != nil {
+			return err
+		}
+	}
+	// Some letters now have their only copy in the log. No stored cursor may still call that copy finished.
+	if slices.ContainsFunc(chunk, func(t account.Transfer) bool { return len(t.To) == 0 }) {
+		if err := errors.Join(set.storeCursors(), set.storage.storeLogCursors()); err != nil {
+			return err
+		}
 	}
 	for _, v := range set.deliveries {
 		if v.dead == from {
-			v.account.Leaving(tally.Moved, moved)
+			v.account.Leaving(tally.Moved, leaving)
 		}
 	}
+	return from.Delivered(ctx, ids...)
+}
+
+// inherit durably adds letters to the store of v, whatever its limit. They take no more space than they did before.
+func (v *delivery) inherit(ctx context.Context, letters []deadletter.Letter) error {
+	if len(letters) == 0 {
+		return nil
+	}
+	var requeued []record.ID // that the store has already, perhaps as dead letters
+	var spilled []int        // the shard of each new one
+	for i := range letters {
+		l := &letters[i]
+		isKnown := v.dead.Has(l.ID)
+		if isKnown && l.Kind() == deadletter.Requeued {
+			requeued = append(requeued, l.ID)
+		}
+		if !isKnown && l.Kind() == deadletter.Spilled {
+			spilled = append(spilled, l.Shard)
+		}
+	}
+	if err := v.account.Import(ctx, letters); err != nil {
+		return err
+	}
+	v.noteFound(spilled)
+	if _, err := v.dead.Requeue(ctx, requeued...); err != nil && !errors.Is(err, deadletter.ErrNotFound) {
+		return err
+	}
+	return nil
 }
 
 // rerouteLetters hands over the letters that wait for a sink that no longer takes their source. The
 // drains are not running yet. A letter that cannot be moved is delivered to the sink that has it.
 func (set *sinkSet) rerouteLetters() {
 	for _, v := range set.deliveries {
-		if v.sources.All() {
+		if v.sources.All() || !v.hasOthersLetters() {
 			continue
 		}
-		n, err := set.handOver(context.Background(), v.dead,
-			func(s record.Source) bool { return !v.sources.Has(s) }, false)
+		n, err := set.handOver(context.Background(), v.dead, v.sources.Has)
 		if n > 0 {
 			v.log.Info("gave parked and requeued records to the sinks that take their source", "letters", n)
 		}
@@ -128,7 +152,18 @@ func (set *sinkSet) rerouteLetters() {
 	}
 }
 
-// openRemoved opens the dead letters of the sinks that are no longer configured.
+// hasOthersLetters takes one read of the store, where a handover takes two. Most starts need no more.
+func (v *delivery) hasOthersLetters() bool {
+	for letter, err := range v.dead.List() {
+		if err == nil && !v.sources.Has(letter.Source) {
+			return true
+		}
+	}
+	return false
+}
+
+// openRemoved opens the dead letters of the sinks that are no longer configured, and hands them over. The drains are
+// not running yet.
 func (set *sinkSet) openRemoved(cfg config.Config) error {
 	entries, err := set.storage.data.ReadDir(".")
 	for _, e := range entries {
@@ -141,29 +176,89 @@ func (set *sinkSet) openRemoved(cfg config.Config) error {
 			set.unlimited.Warn("cannot read the dead letters of a removed sink", "sink", name, "error", err)
 			continue
 		}
-		set.removed = append(set.removed, admin.LetterStore{Sink: name, Store: store, Removed: true})
-		if st := store.Stats(); st.Letters > 0 && len(set.holds) == 0 {
-			set.unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks "+
-				"that take their source", "sink", name, "letters", st.Letters, "final", st.Letters-st.Parked-st.Requeued,
-				"command", "weir deadletter list --sink-name "+name)
+		from := admin.LetterStore{Sink: name, Store: store, Removed: true}
+		set.removed = append(set.removed, from)
+		queue := account.OfRemoved(store).Queue()
+		if queue.Records == 0 || len(set.holds) > 0 {
+			continue
 		}
+		set.unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks "+
+			"that take their source", "sink", name, "letters", queue.Records, "final", queue.Final,
+			"command", "weir deadletter list --sink-name "+name)
+		if err := set.handOverRemoved(context.Background(), from); err != nil {
+			set.holdHeirs(from, err)
+		}
+	}
+	set.handedOver = make(chan string, len(set.removed))
+	return err
+}
+
+func (set *sinkSet) handOverRemoved(ctx context.Context, from admin.LetterStore) error {
+	n, err := set.handOver(ctx, from.Store, keepsNothing)
+	if n > 0 {
+		set.log.Info("gave the letters of a removed sink to the sinks that take their source", "sink", from.Sink,
+			"letters", n)
 	}
 	return err
 }
 
-// forward hands over the letters of a removed sink as they are requeued, until ctx is done.
+// holdHeirs holds the sinks that keep an order and have yet to get letters of a removed sink, until forward succeeds.
+func (set *sinkSet) holdHeirs(from admin.LetterStore, cause error) {
+	heirs := set.heirs()
+	awaits := make([]bool, len(heirs))
+	for t, err := range account.Transfers(from.List(), keepsNothing, heirs) {
+		for i := range awaits {
+			mayBeForAny := err != nil && !isDamage(err)
+			awaits[i] = awaits[i] || mayBeForAny || slices.Contains(t.To, i)
+		}
+	}
+	reason := fmt.Sprintf("To keep the order, it first needs the earlier records of the removed sink %s, which cannot "+
+		"be moved: %v. weir retries every second. Free some space, or check the disk", from.Sink, cause)
+	for i, v := range set.deliveries {
+		if awaits[i] && heirs[i].KeepsOrder() {
+			v.awaitHandover(from.Sink, reason)
+		}
+	}
+}
+
+// forward completes the handover of a removed sink if that has failed, and then hands over its letters as they are
+// requeued or unlocked, until ctx is done.
 func (set *sinkSet) forward(ctx context.Context, from admin.LetterStore) {
-	for version := uint64(0); ; {
-		n, err := set.handOver(ctx, from.Store, func(record.Source) bool { return true }, true)
-		if n > 0 {
-			set.log.Info("gave the letters of a removed sink to the sinks that take their source", "sink", from.Sink,
-				"letters", n)
+	isAwaited := slices.ContainsFunc(set.deliveries, func(v *delivery) bool { return v.awaits(from.Sink) })
+	hasWork := func() bool { return account.OfRemoved(from.Store).HasWork() }
+	for version := uint64(0); ctx.Err() == nil; {
+		var err error
+		if isAwaited || hasWork() {
+			err = set.handOverRemoved(ctx, from)
+		}
+		if err == nil && isAwaited {
+			isAwaited = false
+			set.handedOver <- from.Sink
 		}
 		if err != nil && ctx.Err() == nil {
 			set.log.Warn("cannot hand over the letters of a removed sink; retrying", "sink", from.Sink, "error", err)
+		}
+		if err != nil || hasWork() { // letters were requeued meanwhile, or cannot be read at present
 			beat.Sleep(ctx, retryInterval)
 		} else if version, err = from.WaitRequeued(ctx, version); err != nil {
 			return
 		}
 	}
+}
+
+// releaseHeirs ends the holds for a removed sink. A running drain would find its new letters only after it has sent
+// later records, so each heir gets a new drain. Only the goroutine in Daemon.Run may call it.
+func (set *sinkSet) releaseHeirs(removed string) error {
+	cfg := set.settings.config()
+	for i, s := range cfg.AllSinks() {
+		v := set.deliveries[i]
+		if !v.awaits(removed) {
+			continue
+		}
+		if err := v.restart(nil, set.drainOptions(cfg, s, v)); err != nil {
+			return err
+		}
+		v.awaitHandover(removed, "")
+	}
+	return nil
 }

@@ -41,7 +41,19 @@ func daemonWith(t *testing.T, store *deadletter.Store) *Daemon {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return daemonOn(records, store)
+	d := daemonOn(records, store)
+	d.settings.replace(testConfig(t))
+	return d
+}
+
+// withoutReserve has no room for the reserve of a store, which is neither durable nor needed for a handover.
+type withoutReserve struct{ vfs.FS }
+
+func (w withoutReserve) Open(name string) (vfs.File, error) {
+	if name == "reserve" {
+		return nil, syscall.ENOSPC
+	}
+	return w.FS.Open(name)
 }
 
 // daemonOn returns a daemon with one sink, which has an account and no drain.
@@ -57,8 +69,7 @@ func TestALetterLeavesItsStoreOnlyOnceAnotherHasIt(t *testing.T) {
 	final := deadletter.Letter{Died: time.Now()}
 	final.Segment, final.Index, final.Payload = "shard_00/segment", 1, []byte("record")
 	final.ID = record.ComputeID(final.Segment, final.Index, final.Payload)
-	parked := final
-	parked.Parked = true
+	parked := final.As(deadletter.Failed)
 
 	for name, held := range map[string][]deadletter.Letter{"new to the heir": nil, "final at the heir": {final}} {
 		t.Run(name, func(t *testing.T) {
@@ -67,14 +78,14 @@ func TestALetterLeavesItsStoreOnlyOnceAnotherHasIt(t *testing.T) {
 				t.Fatal(err)
 			}
 			sweeptest.Sweep{Start: start, Step: func(fsys vfs.FS) error {
-				heir, err := deadletter.Open(fsys, deadletter.Options{})
+				heir, err := deadletter.Open(withoutReserve{fsys}, deadletter.Options{})
 				if err != nil {
 					return err
 				}
 				from := storeWith(t, vfstest.NewDisk(), parked)
 				d := daemonWith(t, heir)
 				defer d.storage.wab.Close()
-				_, err = d.sinks.handOver(context.Background(), from, func(record.Source) bool { return true }, false)
+				_, err = d.sinks.handOver(context.Background(), from, keepsNothing)
 				left, arrived := from.Stats().Letters == 0, heir.Stats().Requeued == 1
 				if left != (err == nil) || left && !arrived {
 					t.Errorf("left: %t, arrived: %t, error: %v", left, arrived, err)

@@ -1,15 +1,16 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab"
 )
 
 // A sink that inventory.Hold names stays paused until weir restarts. weir accepts records meanwhile, and leaves the
@@ -17,10 +18,7 @@ import (
 
 // findHolds returns the reason for each held sink, by its name.
 func (set *sinkSet) findHolds(cfg *config.Config) map[string]string {
-	logHasRecords := func() bool {
-		hasBacklog := func(s *wab.Shard) bool { return s.Stats().BacklogRecords > 0 }
-		return slices.ContainsFunc(set.storage.wab.Shards(), hasBacklog)
-	}
+	logHasRecords := func() bool { return account.LogHasRecords(set.storage.wab) }
 	holds := map[string]string{}
 	for _, s := range cfg.AllSinks() {
 		if reason := inventory.Hold(set.storage.data, set.storage.codec, cfg, s, logHasRecords); reason != "" {
@@ -40,8 +38,9 @@ func (set *sinkSet) rememberSink(cfg *config.Config) {
 
 // holdOf implements admin.Options.Hold.
 func (set *sinkSet) holdOf(sink string) string {
-	for name, reason := range set.holds {
-		if sink == "" || sink == name {
+	for _, v := range set.deliveries {
+		reason := cmp.Or(set.holds[v.name], v.handoverHold())
+		if isMeant := sink == "" || sink == v.name; isMeant && reason != "" {
 			return reason
 		}
 	}

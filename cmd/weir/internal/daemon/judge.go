@@ -18,6 +18,7 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quar
 	facts := condition.Facts{
 		Now: now, RefusingSince: rp.journal.RefusingSince(), LastDamage: quarantined.lastDamage,
 		Growth: rp.trend.growth(st.UsedBytes, now), MinFree: cfg.WAB.MinFreeBytes,
+		LetterGrowth: rp.trend.letterGrowth(st.LetterFileBytes(), now),
 	}
 	facts.SendersRefused = rp.turnedAway.recent(sendersRefused(st), now) > 0
 	facts.ReloadError, facts.NeedRestart = rp.settings.lastReload(owner)
@@ -30,11 +31,16 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quar
 	_, facts.LastOutage = rp.trend.outage(time.Time{}, now, now)
 	for i, s := range cfg.AllSinks() {
 		v, state := rp.sinks.deliveries[i], &st.Sinks[i]
-		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: rp.sinks.holds[s.Name]}
+		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: rp.sinks.holdOf(s.Name)}
+		sink.SpillRoom = v.describeSpillRoom(state)
 		sink.Progress = rp.progressOf(v, state, cfg.DrainOf(s).Linger, now)
 		state.Balance, sink.Losses = v.account.Balance(quarantined.skipped)
 		if !state.Balance.Estimated {
-			state.Balance.ClearSeconds = v.waiting.observe(state.Balance.Waiting, now)
+			sample := waitingSample{at: now, records: state.Balance.Waiting, lettersAccepted: v.account.LettersAccepted()}
+			if state.Spill != nil {
+				sample.spilled = state.Spill.Records
+			}
+			state.Balance.ClearSeconds = v.waiting.observe(sample)
 		}
 		if state.OldestAgeSeconds < (sink.Linger + shortestTrend).Seconds() { // those records are merely on their way
 			state.Balance.ClearSeconds = 0

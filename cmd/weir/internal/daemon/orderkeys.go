@@ -9,7 +9,8 @@ import (
 )
 
 // describeKeys adds the state of the sink's order keys to its status. It returns drain.KeyStats.OldestMoving.
-func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, owner bool) (oldestMoving time.Time) {
+func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, spilled int, owner bool,
+) (oldestMoving time.Time) {
 	v.mu.Lock()
 	current, plan, tryingSince := v.drain, v.order, v.tryingSince
 	v.mu.Unlock()
@@ -17,7 +18,6 @@ func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, owner 
 		return tryingSince // an earlier key may have left spilled records
 	}
 	keys := current.KeyStats()
-	spilled := int(v.dead.Stats().Backlog.Letters)
 	st.Requeued.Deferred = max(st.Requeued.Deferred-spilled, 0)
 	for _, name := range keys.Unmatched {
 		st.UnmatchedFields = append(st.UnmatchedFields, name+" for order_key")
@@ -54,9 +54,32 @@ func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, owner 
 	return keys.OldestMoving
 }
 
+// describeSpillRoom names the limit that keeps busy keys from spilling, if one does. Otherwise it returns how much more
+// disk space the spill can take, if there is one.
+func (v *delivery) describeSpillRoom(st *admin.SinkState) (fileBytes int64) {
+	if st.OrderKeys == nil {
+		return 0
+	}
+	v.mu.Lock()
+	current := v.drain
+	v.mu.Unlock()
+	room, limit := current.SpillRoom()
+	if room == 0 {
+		st.OrderKeys.SpillLimit = limit
+	}
+	if st.Spill == nil {
+		return 0
+	}
+	if limit == admin.LimitOfDisk {
+		return room
+	}
+	// The limit of the store charges a letter more than it takes on disk.
+	return int64(float64(room) * float64(st.Spill.FileBytes) / float64(st.Spill.Bytes))
+}
+
 // keyChangeWarning returns a warning if a new order key lets records overtake those that wait now, or "".
 func (v *delivery) keyChangeWarning(from, to string) string {
-	waiting := v.undelivered()
+	waiting := v.account.Undelivered().ToSend()
 	if from == "" || from == to || waiting == 0 {
 		return ""
 	}

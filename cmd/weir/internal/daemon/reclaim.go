@@ -75,7 +75,7 @@ func (rc *reclaimer) reclaim(ctx context.Context) {
 				Record: r, Shard: shard, Reason: "its segment was temporarily unreadable", Died: time.Now(),
 			}
 		}
-		if err := rc.sinks.requeue(ctx, letters, true); err != nil {
+		if err := rc.sinks.requeue(ctx, letters); err != nil {
 			return err
 		}
 		for _, v := range rc.sinks.deliveries {

@@ -108,7 +108,7 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 	rl.tuner.tune(plan.Config)
 	if slices.ContainsFunc(plan.Changed, func(key string) bool { return strings.HasPrefix(key, "wab.") }) {
 		_ = rl.sinks.storeCursors() // so that the count is up to date; the log reports a failure
-		res.Deletes = rl.retainer.predictDeletion(&plan.Config)
+		res.Deletes = rl.retainer.predictDeletion(&plan.Config, rl.storage.codec)
 		rl.retainer.logDeletion(res.Deletes)
 	}
 	rl.limits.applyLimits(&plan.Config)

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/storage/userdir"
+	"github.com/weir-agent/weir/wab/segment"
 )
 
 // unknownRetention stands in for the period of a configuration that was not passed. It only has to be longer, since
@@ -48,13 +49,13 @@ func lastRunRetained(path string) bool {
 }
 
 // predictDeletion describes the retained records that the limits of cfg delete. It returns "" if there are none.
-func (rt *retainer) predictDeletion(cfg *config.Config) string {
+func (rt *retainer) predictDeletion(cfg *config.Config, codec *segment.Codec) string {
 	dir, err := userdir.OpenPrivate(cfg.WAB.Dir)
 	if err != nil {
 		return "" // the log reports it
 	}
-	defer dir.Close()                                                                    // read only
-	deletion, _ := inventory.RetentionLoss(dir, &cfg.WAB, rt.retention(cfg), time.Now()) // the same
+	defer dir.Close()                                                                           // read only
+	deletion, _ := inventory.RetentionLoss(dir, codec, &cfg.WAB, rt.retention(cfg), time.Now()) // the same
 	if deletion.Records == 0 {
 		return ""
 	}

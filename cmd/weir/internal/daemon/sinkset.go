@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
@@ -34,6 +35,7 @@ type sinkSet struct {
 	deliveries []*delivery         // one per sink, in configuration order
 	removed    []admin.LetterStore // of the sinks that are no longer configured
 	holds      map[string]string   // why a sink delivers nothing, by its name
+	handedOver chan string         // receives a removed sink whose heirs need no longer be held
 	lost       <-chan error        // receives the error of a drain that exits unexpectedly
 }
 
@@ -128,7 +130,8 @@ func (set *sinkSet) drainOptions(cfg config.Config, s *config.Sink, v *delivery)
 		o.Linger = -1 // no linger; to the drain, zero means the default
 	}
 	o.SourceSet = v.sources
-	o.SpillBusyKeys = true
+	o.SpillBusyKeys = spillBusyKeys
+	o.RoomToSpill = func(kind deadletter.Kind) (int64, string) { return set.roomToSpill(v, kind) }
 	o.OpenRecord = set.storage.records.ForFields()
 	o.Started, o.RetryAfterMax, o.StopTimeout = set.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
 	o.Observer = drain.Observer{

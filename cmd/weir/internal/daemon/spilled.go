@@ -5,7 +5,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/drain/deadletter"
 )
 
 // A busy order key spills records to the files of the dead-letter queue. The status counts them as backlog, as if
@@ -25,25 +24,14 @@ func withRetryQueue(shard, retries drain.ShardStats, allAreStuck bool) drain.Sha
 	return shard
 }
 
-// addSpilled takes the append time of the oldest spilled record that is not stuck, or the zero time. keys may be nil.
-func addSpilled(sh *admin.SinkShard, spilled deadletter.Backlog, oldest time.Time, keys *admin.OrderKeys) {
-	sh.SpilledRecords = spilled.Letters
-	sh.BacklogRecords += spilled.Letters
-	sh.BacklogBytes += spilled.Bytes
-	if spilled.Letters > 0 && !oldest.IsZero() {
-		sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, time.Since(oldest).Seconds())
+// spilledAge returns the age of a sink's spilled records in seconds. It takes the append time of the oldest one that
+// is not stuck, or the zero time. keys may be nil.
+func spilledAge(oldestMoving time.Time, keys *admin.OrderKeys) float64 {
+	if !oldestMoving.IsZero() {
+		return time.Since(oldestMoving).Seconds()
 	}
-	if spilled.Letters > 0 && oldest.IsZero() && keys != nil && len(keys.Longest) > 0 {
-		sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, keys.Longest[0].AgeSeconds)
+	if keys != nil && len(keys.Longest) > 0 {
+		return keys.Longest[0].AgeSeconds
 	}
-}
-
-// addMostSpilled raises the backlog of a shard to that of the sink which is furthest behind.
-func addMostSpilled(sh *admin.Shard, all []admin.SinkState) {
-	for i := range all {
-		if of := &all[i].Shards[sh.Shard]; of.SpilledRecords > 0 {
-			sh.BacklogRecords = max(sh.BacklogRecords, of.BacklogRecords)
-			sh.BacklogBytes = max(sh.BacklogBytes, of.BacklogBytes)
-		}
-	}
+	return 0
 }

@@ -85,19 +85,22 @@ func (rp *reporter) Status(owner bool) admin.Status {
 	st.Quarantine.Rereading = !reread && quarantined.Unreadable > 0
 	st.MissingKeys = rp.keyStore.missingKeys()
 	for _, store := range rp.sinks.removed {
-		if letters := lettersStatus(store.Stats()); letters.Records > 0 {
+		if letters := account.OfRemoved(store.Store).Queue(); letters.Records > 0 {
 			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{Name: store.Sink, DeadLetters: letters})
 		}
 	}
+	var undelivered []account.Undelivered
 	for i, s := range cfg.AllSinks() {
-		state := rp.sinks.deliveries[i].status(cfg.DrainOf(s).Linger, owner)
+		left := rp.sinks.deliveries[i].account.Undelivered()
+		undelivered = append(undelivered, left)
+		state := rp.sinks.deliveries[i].status(left, cfg.DrainOf(s).Linger, owner)
 		state.Type = s.Type
 		state.Target = s.Target()
 		state.Identity = rp.sinks.deliveries[i].identity()
 		state.Fallback = rp.sinks.deliveries[i].fallback()
 		state.FieldFallbacks = rp.sinks.deliveries[i].fieldFallbacks()
 		state.UnmatchedFields = append(rp.sinks.deliveries[i].unmatchedFields(), state.UnmatchedFields...)
-		rp.sinks.deliveries[i].tellBacklog(uint64(max(0, state.BacklogRecords)))
+		rp.sinks.deliveries[i].tellBacklog(uint64(left.ToSend()))
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
 		if rp.sinks.deliveries[i].parallel() {
@@ -105,13 +108,13 @@ func (rp *reporter) Status(owner bool) admin.Status {
 		}
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
 		state.Hints = append(rp.hints(s, rp.sinks.deliveries[i]), replayHints(st.Replays, s.Name)...)
-		if reason := rp.sinks.holds[s.Name]; reason != "" {
+		if reason := rp.sinks.holdOf(s.Name); reason != "" {
 			showHold(&state, reason)
 		}
 		st.Sinks = append(st.Sinks, state)
 		addLetters(&st.DeadLetters, state.DeadLetters)
 	}
-	markLargestBacklog(st.Sinks)
+	markLargestBacklog(st.Sinks, undelivered)
 	first := &st.Sinks[0]
 	st.Sink, st.Requeued = first.Sink, first.Requeued
 	st.Paused = !slices.ContainsFunc(st.Sinks, func(s admin.SinkState) bool { return !s.Paused })
@@ -122,11 +125,11 @@ func (rp *reporter) Status(owner bool) admin.Status {
 		if len(st.Sinks) == 1 {
 			sh.FoundRecords = first.Shards[i].FoundRecords
 		}
-		addMostSpilled(&sh, st.Sinks)
-		if sh.BacklogRecords > 0 { // the sink that is furthest behind determines the age
-			for j := range st.Sinks {
-				sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, st.Sinks[j].Shards[i].OldestAgeSeconds)
-			}
+		for j := range st.Sinks { // the sink that is furthest behind determines the backlog
+			ofSink := &st.Sinks[j].Shards[i]
+			sh.BacklogRecords = max(sh.BacklogRecords, ofSink.BacklogRecords)
+			sh.BacklogBytes = max(sh.BacklogBytes, ofSink.BacklogBytes)
+			sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, ofSink.OldestAgeSeconds)
 		}
 		for _, seg := range s.SegmentStates(mapSegments) {
 			sh.Map = append(sh.Map, segmentStatus(seg))
@@ -163,7 +166,7 @@ func redactErrors(st *drain.Stats) {
 }
 
 // status returns the delivery's progress. The caller fills in the description of the sink.
-func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
+func (v *delivery) status(left account.Undelivered, linger time.Duration, owner bool) admin.SinkState {
 	var logs []wab.Stats
 	for _, s := range v.shards {
 		logs = append(logs, s.Stats())
@@ -174,31 +177,36 @@ func (v *delivery) status(linger time.Duration, owner bool) admin.SinkState {
 	}
 	st := admin.SinkState{Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued, false)}
 	st.Fresh = freshStatus(drained.Shards)
-	oldestSpilled := v.describeKeys(&st, drained, owner)
+	oldestSpilled := v.describeKeys(&st, drained, int(left.Letters(deadletter.Spilled)), owner)
 	v.mu.Lock()
 	st.LastSkip = timeOrNil(v.skippedAt)
 	keyed := v.order.Keyed()
+	foundSpilled := slices.Clone(v.foundSpilled)
 	v.mu.Unlock()
 	for i, w := range logs {
-		dr, spilled := drained.Shards[i], v.dead.BacklogOf(w.Shard)
-		if spilled.Letters > 0 {
+		dr, backlog := drained.Shards[i], left.Backlog(i)
+		if backlog.Spilled > 0 {
 			dr = withRetryQueue(dr, drained.Requeued, oldestSpilled.IsZero())
 		}
 		sh := admin.SinkShard{
 			Shard: w.Shard, Confirmed: admin.Position(w.Confirmed),
-			FoundRecords:   w.FoundRecords - min(w.FoundRecords, dr.FinishedEarlier) + v.foundSpilled[i],
-			BacklogRecords: w.BacklogRecords, BacklogBytes: w.BacklogBytes, Drain: drainStatus(dr, keyed),
+			FoundRecords:   w.FoundRecords - min(w.FoundRecords, dr.FinishedEarlier) + foundSpilled[i],
+			BacklogRecords: backlog.Records, BacklogBytes: backlog.Bytes, SpilledRecords: backlog.Spilled,
+			Drain: drainStatus(dr, keyed),
 		}
-		if w.BacklogRecords > 0 {
+		if backlog.InLog {
 			sh.OldestAgeSeconds = max(0, oldestAge(w, dr, linger).Seconds())
 		}
-		addSpilled(&sh, spilled, oldestSpilled, st.OrderKeys)
+		if backlog.Spilled > 0 {
+			sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, spilledAge(oldestSpilled, st.OrderKeys))
+		}
 		st.Shards = append(st.Shards, sh)
 		st.BacklogRecords += sh.BacklogRecords
 		st.BacklogBytes += sh.BacklogBytes
 		st.OldestAgeSeconds = max(st.OldestAgeSeconds, sh.OldestAgeSeconds)
 	}
-	st.DeadLetters = lettersStatus(admin.WithoutBacklog(v.dead.Stats())) // last, because records move there
+	st.DeadLetters = left.Queue()
+	st.Spill = left.Spill()
 	return st
 }
 
@@ -215,22 +223,16 @@ func freshStatus(shards []drain.ShardStats) (fresh *admin.Fresh) {
 	return fresh
 }
 
-func lettersStatus(dead deadletter.Stats) admin.DeadLetters {
-	return admin.DeadLetters{
-		Records: dead.Letters, Requeued: dead.Requeued, Bytes: dead.Bytes, MaxBytes: dead.MaxBytes,
-		Damages: dead.Damages, Parked: dead.Parked, Final: dead.Letters - dead.Requeued - dead.Parked,
-	}
-}
-
-// markLargestBacklog sets HoldsSpace on the sink with the largest backlog.
-func markLargestBacklog(all []admin.SinkState) {
-	holder := &all[0]
+// markLargestBacklog sets HoldsSpace on the sink with the largest backlog in the log. Spilled records hold none of it.
+func markLargestBacklog(all []admin.SinkState, undelivered []account.Undelivered) {
+	holder, most := 0, int64(0)
 	for i := range all {
-		if all[i].BacklogBytes > holder.BacklogBytes {
-			holder = &all[i]
+		if bytes, _ := undelivered[i].DiskBytes(); bytes > most {
+			holder = i
+			most = bytes
 		}
 	}
-	holder.HoldsSpace = len(all) > 1 && holder.BacklogBytes > 0
+	all[holder].HoldsSpace = len(all) > 1 && most > 0
 }
 
 func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
@@ -241,6 +243,7 @@ func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
 	sum.Bytes += one.Bytes
 	sum.MaxBytes += one.MaxBytes
 	sum.Damages += one.Damages
+	sum.FileBytes += one.FileBytes
 }
 
 // quarantineState is what the quarantine holds.
@@ -338,7 +341,7 @@ func shardStatus(w wab.Stats) admin.Shard {
 	sh := admin.Shard{
 		Shard: w.Shard, Writable: w.Writable, Accepting: w.Accepting, Appended: admin.Position(w.Appended),
 		Committed: admin.Position(w.Committed), Confirmed: admin.Position(w.Confirmed),
-		Segments: w.Segments, BacklogRecords: w.BacklogRecords, BacklogBytes: w.BacklogBytes,
+		Segments:     w.Segments,
 		FoundRecords: w.FoundRecords, AppendedRecords: w.AppendedRecords, RefusedRecords: w.RefusedRecords,
 		Groups: w.Groups, Syncs: w.Syncs,
 		SyncP50Seconds: w.SyncTimes.Quantile(0.5).Seconds(), SyncP99Seconds: w.SyncTimes.Quantile(0.99).Seconds(),

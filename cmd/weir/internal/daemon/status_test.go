@@ -71,7 +71,8 @@ func TestTimeUntilTheBacklogIsGoneIgnoresTheOutageBefore(t *testing.T) {
 		waiting int64
 		clear   float64
 	}{{0, 0}, {500, 0}, {1000, 0}, {1000, 0}, {900, 90}, {800, 80}, {0, 0}, {100, 0}} {
-		if clear := trend.observe(step.waiting, now.Add(time.Duration(i)*10*time.Second)); clear != step.clear {
+		sample := waitingSample{at: now.Add(time.Duration(i) * 10 * time.Second), records: step.waiting}
+		if clear := trend.observe(sample); clear != step.clear {
 			t.Errorf("%+v: got %v", step, clear)
 		}
 	}
@@ -82,9 +83,20 @@ func TestTimeUntilTheBacklogIsGoneIsSteadyUnderAQuotaPerMinute(t *testing.T) {
 	now := time.Now()
 	for second := range int64(600) {
 		waiting := 12_000 - second/60*600
-		got := trend.observe(waiting, now.Add(time.Duration(second)*time.Second))
+		got := trend.observe(waitingSample{at: now.Add(time.Duration(second) * time.Second), records: waiting})
 		if want := float64(waiting) / 10; second >= 240 && (got < 0.75*want || got > 1.25*want) {
 			t.Fatalf("after %d s, the estimate is %.0f s, want about %.0f", second, got, want)
 		}
+	}
+}
+
+func TestTheTimeToCatchUpIsThatOfTheBusyKey(t *testing.T) {
+	var trend waitingTrend
+	now := time.Now()
+	trend.observe(waitingSample{at: now, records: 60_000})
+	// 20,000 records of other keys have passed, and 200 of the busy one have left.
+	got := trend.observe(waitingSample{at: now.Add(10 * time.Second), records: 39_800, spilled: 39_800, lettersAccepted: 200})
+	if got != 39_800/20 {
+		t.Errorf("caught up in %v s, want %d", got, 39_800/20)
 	}
 }

@@ -40,7 +40,7 @@ func (disk *storage) openLog(cfg config.Config, admit func(int64) bool) (former 
 	disk.retainer.keepRetainedRecords(&cfg)
 	disk.retainer.findRetentionGaps(&cfg)
 	former = storedCursors(cfg.WAB.Dir)
-	deletes := disk.retainer.predictDeletion(&cfg)
+	deletes := disk.retainer.predictDeletion(&cfg, disk.codec)
 	if disk.wab, err = wab.Open(cfg.WAB.Dir, disk.wabOptions(cfg, admit)); err != nil {
 		return nil, service.Foreign("wab.dir", service.InUse(err, "weir", cfg.WAB.Dir))
 	}
@@ -62,7 +62,7 @@ func (disk *storage) wabOptions(cfg config.Config, admit func(int64) bool) wab.O
 		WideSources: cfg.NeedsWideSources(&routes),
 		Sources:     cfg.StoresSources(), Attest: c.Attest, ReadTimeout: c.ReadTimeout, Admit: admit,
 		MaxWriters: c.MaxWriters, WriterIdleTime: c.WriterIdleTime, Retention: disk.retainer.retention(&cfg),
-		LazyCursorSync: cfg.IsEdge(),
+		LazyCursorSync: cfg.IsEdge(), OtherBytes: letterBytes(c.Dir),
 		Observer: wab.Observer{
 			Failed: func(shard int, step string, err error) {
 				if step == "merge" {
@@ -97,6 +97,24 @@ func (disk *storage) wabOptions(cfg config.Config, admit func(int64) bool) wab.O
 			},
 		},
 	}
+}
+
+// letterBytes returns the size of the dead-letter files. Opening the log reports whatever goes wrong here.
+func letterBytes(path string) int64 {
+	dir, err := userdir.OpenPrivate(path)
+	if err != nil {
+		return 0
+	}
+	defer dir.Close() // read only
+	return inventory.LetterBytes(dir)
+}
+
+// storeLogCursors returns once the log's own cursors are on stable storage.
+func (disk *storage) storeLogCursors() (err error) {
+	for _, s := range disk.wab.Shards() {
+		err = errors.Join(err, s.StoreCursor())
+	}
+	return err
 }
 
 // openRoutes gives each route a number, and stores the numbers before any record has a new one.

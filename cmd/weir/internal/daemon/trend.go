@@ -25,6 +25,12 @@ type trend struct {
 	mu      sync.Mutex
 	last    sampleTotals // guarded by mu, as is started
 	started bool
+	letters []sizeSample // of the dead-letter files within trendSpan, oldest first; guarded by mu
+}
+
+type sizeSample struct {
+	at    time.Time
+	bytes int64
 }
 
 // sampleTotals holds the counters at the time of a sample.
@@ -65,6 +71,17 @@ func (t *trend) growth(used int64, now time.Time) float64 {
 	return (float64(used) - float64(past[0].Sample[history.Used])) / now.Sub(past[0].At).Seconds()
 }
 
+// letterGrowth is like growth for the files of the dead-letter queues. The history has no such series, so it begins
+// anew at each start.
+func (t *trend) letterGrowth(bytes int64, now time.Time) float64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.letters) == 0 || now.Sub(t.letters[0].at) < history.Step {
+		return 0
+	}
+	return float64(bytes-t.letters[0].bytes) / now.Sub(t.letters[0].at).Seconds()
+}
+
 // sample adds the activity since the previous sample to the history.
 func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
 	c := sampleTotals{at: now, acks: st.Producers.AckBuckets}
@@ -80,6 +97,8 @@ func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
 	c.delivered /= uint64(len(st.Sinks)) // average over the sinks, for comparison with accepted
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.letters = slices.DeleteFunc(t.letters, func(s sizeSample) bool { return now.Sub(s.at) > trendSpan })
+	t.letters = append(t.letters, sizeSample{now, st.LetterFileBytes()})
 	s := history.Sample{
 		history.Backlog: float32(st.BacklogRecords), history.Age: float32(st.OldestAgeSeconds),
 		history.Used: float32(st.UsedBytes),

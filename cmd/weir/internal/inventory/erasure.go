@@ -4,17 +4,27 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// ErasureLoss predicts which records log.Erase takes from the reach of a replay. data is the log's directory.
-func ErasureLoss(data vfs.FS, log *wab.Log, until time.Time) (loss admin.Erasure, err error) {
+// ErasureLoss predicts which records log.Erase takes from the reach of a replay. data is the log's directory,
+// which is at dataPath.
+func ErasureLoss(data vfs.FS, dataPath string, codec *segment.Codec, log *wab.Log, until time.Time,
+) (loss admin.Erasure, err error) {
+	// An erasure waits for these, and reports the letters that cannot be read.
+	spilled, _ := spilledPositions(data, dataPath, codec, func(l *deadletter.Letter) bool {
+		return until.IsZero() || !l.Appended.After(until)
+	})
 	data = retained.FollowRenames(data)
 	shards, err := retained.List(data)
 	if err != nil {
@@ -38,8 +48,10 @@ func ErasureLoss(data vfs.FS, log *wab.Log, until time.Time) (loss admin.Erasure
 		if keepsLater := !until.IsZero() && shard.Horizon.Exists(); keepsLater {
 			segments = upToTime(segments, until)
 		}
+		stillInLog := tally.Ranges{{From: next, To: wab.Position{Segment: math.MaxUint64}}}
+		loss.Waiting += spilled[shard.Number].Without(stillInLog).Count()
 		for _, s := range segments {
-			loss.Records += s.records
+			loss.Records += s.records - s.countPassed(spilled)
 			loss.Waiting += s.waiting
 			loss.Bytes += s.Size
 			if last := time.Unix(0, s.Last); last.After(loss.Newest) {

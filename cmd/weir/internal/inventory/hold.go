@@ -2,11 +2,10 @@ package inventory
 
 import (
 	"errors"
-	"io/fs"
-	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -40,7 +39,7 @@ func Hold(data vfs.FS, codec *segment.Codec, cfg *config.Config, s *config.Sink,
 			"and restart weir"
 	}
 	usesLogCursor := cfg.CursorName(s) == config.LogCursor
-	letters := findWaitingLetters(entries, cfg.WAB.Dir, codec)
+	letters := findWaitingLetters(data, cfg.WAB.Dir, codec)
 	hadOtherSinks := usesLogCursor && (hasNamedCursors(data) || letters.fromEndpoint)
 	if usedDefaultFile(entries) && !hadOtherSinks {
 		return ""
@@ -120,42 +119,27 @@ type waitingLetters struct {
 	fromEndpoint bool // a parked or requeued one has a status code, which a file never gives
 }
 
-func findWaitingLetters(entries []vfs.Entry, dataDir string, codec *segment.Codec) (w waitingLetters) {
-	for _, e := range entries {
-		if _, ok := config.ParseDeadLetterDir(e.Name); !ok || !e.Mode.IsDir() {
-			continue
-		}
-		err := w.add(filepath.Join(dataDir, e.Name), codec)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			w.found = true // an unreadable store may have some
-		}
+func findWaitingLetters(data vfs.FS, dataDir string, codec *segment.Codec) (w waitingLetters) {
+	err := eachQueue(data, dataDir, codec, func(_ string, queue *account.Stored) error { return w.add(queue) })
+	if err != nil {
+		w.found = true // an unreadable store may have some
 	}
 	return w
 }
 
-func (w *waitingLetters) add(path string, codec *segment.Codec) error {
-	dir, err := vfs.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close() // read-only
-	store, err := deadletter.Open(dir, deadletter.Options{Codec: codec, ReadOnly: true})
-	if err != nil {
-		return err
-	}
-	defer store.Close() // read-only
-	st := store.Stats()
-	if st.Letters > 0 {
+func (w *waitingLetters) add(queue *account.Stored) error {
+	left := queue.Undelivered()
+	if left.HasLetters() {
 		w.found = true
 	}
-	if st.Parked+st.Requeued == 0 {
+	if !left.HasWork() {
 		return nil
 	}
-	for letter, err := range store.List() {
+	for letter, err := range queue.All() {
 		if err != nil {
 			return err
 		}
-		if (letter.Parked || letter.Requeued) && letter.Status != 0 {
+		if letter.Kind() != deadletter.Dead && letter.Status != 0 {
 			w.fromEndpoint = true
 			break
 		}

@@ -10,11 +10,14 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -42,7 +45,8 @@ func Retains(data vfs.FS) bool {
 
 // RetentionLoss predicts what the log deletes when it gets the limits of w, and that period. After an error, the
 // result covers the segments that could be read.
-func RetentionLoss(data vfs.FS, w *config.WAB, period time.Duration, now time.Time) (Deletion, error) {
+func RetentionLoss(data vfs.FS, codec *segment.Codec, w *config.WAB, period time.Duration, now time.Time,
+) (Deletion, error) {
 	if !Retains(data) {
 		return Deletion{}, nil
 	}
@@ -81,7 +85,17 @@ func RetentionLoss(data vfs.FS, w *config.WAB, period time.Duration, now time.Ti
 		disk.Free -= newBytes
 	}
 	slices.SortFunc(delivered, func(a, b deliveredSegment) int { return cmp.Compare(a.Last, b.Last) })
-	return selectDeleted(delivered, disk.RetainedBytes-disk.ForRetained(), period, now), unread
+	excess := disk.RetainedBytes - disk.ForRetained()
+	deletion := selectDeleted(delivered, excess, period, now)
+	if deletion.Records == 0 {
+		return deletion, unread
+	}
+	// A spilled record outlasts its segment. Reading them is slow, so it comes last.
+	spilled, err := spilledPositions(data, w.Dir, codec, func(*deadletter.Letter) bool { return true })
+	for i := range delivered {
+		delivered[i].records -= delivered[i].countPassed(spilled)
+	}
+	return selectDeleted(delivered, excess, period, now), errors.Join(unread, err)
 }
 
 // selectDeleted takes the segments, oldest first, and the bytes by which the retained ones exceed their room.
@@ -112,7 +126,7 @@ func selectDeleted(delivered []deliveredSegment, excess int64, period time.Durat
 func diskOf(data vfs.FS, w *config.WAB, shards []retained.Shard) budget.Disk {
 	disk := budget.Disk{MinFreeBytes: w.MinFreeBytes}
 	disk.Free, disk.Total, _ = data.Space() // both stay 0 if the file system does not report them
-	space := disk.Free
+	space := disk.Free + LetterBytes(data)
 	for _, shard := range shards {
 		for _, s := range shard.Segments {
 			space += s.Size
@@ -132,6 +146,12 @@ type deliveredSegment struct {
 	retained.Segment
 	records uint64
 	waiting uint64 // its other records
+}
+
+// countPassed returns how many of the positions, by shard, are among the records that the log's cursor has passed.
+func (s *deliveredSegment) countPassed(positions map[int]tally.Ranges) uint64 {
+	passed := tally.Ranges{tally.Run(segfile.Position{Segment: s.Number, Index: 1}, s.records)}
+	return s.records - passed.Without(positions[s.Shard]).Count()
 }
 
 // measureDelivered also counts in a segment that is still in the log, since a replay reads that too. next is the

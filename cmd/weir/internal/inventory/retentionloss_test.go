@@ -65,7 +65,7 @@ func predictLoss(t *testing.T, opts wab.Options) inventory.Deletion {
 	limits.SegmentBytes = opts.SegmentBytes
 	limits.MaxBytes = opts.MaxBytes
 	limits.MinFreeBytes = opts.MinFreeBytes
-	loss, err := inventory.RetentionLoss(opts.FS, &limits, opts.Retention, time.Now())
+	loss, err := inventory.RetentionLoss(opts.FS, nil, &limits, opts.Retention, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

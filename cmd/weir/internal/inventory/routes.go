@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -168,27 +168,14 @@ func numbersInUse(data vfs.FS, w *config.WAB, codec *segment.Codec) (map[record.
 			return nil, err
 		}
 	}
-	entries, err := data.ReadDir(".")
-	for _, e := range entries {
-		if _, ok := config.ParseDeadLetterDir(e.Name); ok && e.Mode.IsDir() {
-			err = errors.Join(err, addLetters(used, filepath.Join(w.Dir, e.Name), codec))
-		}
-	}
+	err = eachQueue(data, w.Dir, codec, func(_ string, queue *account.Stored) error {
+		return addSources(used, queue, codec)
+	})
 	return used, err
 }
 
-func addLetters(used map[record.Source]bool, path string, codec *segment.Codec) error {
-	dir, err := vfs.OpenDir(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close() // read-only
-	store, err := deadletter.Open(dir, deadletter.Options{Codec: codec, ReadOnly: true})
-	if err != nil {
-		return err
-	}
-	defer store.Close() // read-only
-	for letter, err := range store.List() {
+func addSources(used map[record.Source]bool, queue *account.Stored, codec *segment.Codec) error {
+	for letter, err := range queue.All() {
 		if err != nil {
 			return err
 		}

@@ -34,11 +34,12 @@ type Fate struct {
 
 func fateOfLetter(l *deadletter.Letter) Fate {
 	reason := strings.TrimRight(l.Reason, ": ")
-	if l.IsBacklog() {
+	switch l.Kind() {
+	case deadletter.Spilled:
 		return Fate{State: Waiting, Reason: "it is in the queue of its order key"}
-	}
-	if l.Parked || l.Requeued {
+	case deadletter.Requeued, deadletter.Failed, deadletter.Blocked:
 		return Fate{State: Parked, Reason: reason}
+	case deadletter.Dead:
 	}
 	return Fate{State: Dead, Reason: reason}
 }

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +15,6 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/storage/retained"
@@ -261,32 +259,23 @@ func (s *search) searchSegment(ctx context.Context, info segfile.Info) error {
 }
 
 func (s *search) searchStores(ctx context.Context) error {
-	entries, err := s.Data.ReadDir(".")
-	for _, e := range entries {
-		sink, ok := config.ParseDeadLetterDir(e.Name)
-		if !ok || !e.Mode.IsDir() {
-			continue
-		}
-		unread := s.searchStore(ctx, sink, filepath.Join(s.Path, e.Name))
-		s.note(e.Name, unread)
+	sinks, err := inventory.Queues(s.Data)
+	for _, sink := range sinks {
+		unread := s.searchQueue(ctx, sink)
+		s.note(config.DeadLetterDir(sink), unread)
 		s.unreadLetters[sink] = unread != nil
 	}
 	return cmp.Or(ctx.Err(), err)
 }
 
-func (s *search) searchStore(ctx context.Context, sink, path string) (unread error) {
-	dir, err := vfs.OpenDir(path)
+func (s *search) searchQueue(ctx context.Context, sink string) (unread error) {
+	queue, err := inventory.OpenQueue(s.Path, sink, s.Codec)
 	if err != nil {
 		return err
 	}
-	defer dir.Close() // read-only
-	store, err := deadletter.Open(dir, deadletter.Options{Codec: s.Codec, ReadOnly: true})
-	if err != nil {
-		return err
-	}
-	defer store.Close() // read-only
-	s.lettersRead[sink] = store.Stats().Letters
-	for letter, err := range store.List() {
+	defer queue.Close()
+	s.lettersRead[sink] = queue.Undelivered().Queue().Records
+	for letter, err := range queue.All() {
 		if ctx.Err() != nil {
 			break
 		}

@@ -70,6 +70,7 @@ var series = []seriesDef{
 	{"weir_retention_seconds", "The setting wab.retention; 0 if retention is off.", nil},
 	{"weir_retention_reach_seconds", "How far back a replay finds every record; 0 if there are none.", nil},
 	{"weir_retention_gaps", "Runs of retained segments that were missing at startup, and would not have expired.", nil},
+	{"weir_dead_letter_file_bytes", "Disk space of all dead-letter queues, which also hold the spilled records.", nil},
 	{"weir_retained_bytes", "Size of the retained segments, which weir_used_bytes excludes.", nil},
 	{
 		"weir_retained_lost_bytes_total", "Retained segments that went before wab.retention had passed: evicted for " +
@@ -268,6 +269,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	gauge("weir_build_info", 1, st.Version, c.src.Commit)
 	gauge("weir_start_time_seconds", float64(st.Started.UnixNano())/1e9)
 	gauge("weir_used_bytes", float64(st.UsedBytes))
+	gauge("weir_dead_letter_file_bytes", float64(st.LetterFileBytes()))
 	gauge("weir_writers", float64(st.Writers.Known))
 	count("weir_displaced_writers_total", st.Writers.Displaced)
 	count("weir_repeated_records_total", st.Writers.Repeated)

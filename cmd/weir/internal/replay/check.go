@@ -12,7 +12,7 @@ import (
 // Check is Count for a sink with these abilities. It returns the error that would keep Deliver from starting, and
 // reports the records that weir itself would reject.
 func (p *Plan) Check(ctx context.Context, able sinks.Abilities, progress func(Progress)) (Result, error) {
-	if len(p.shards) == 0 {
+	if p.isEmpty() {
 		return Result{}, nil
 	}
 	_, remove, err := p.openTemporaryQueue()
@@ -22,7 +22,7 @@ func (p *Plan) Check(ctx context.Context, able sinks.Abilities, progress func(Pr
 	remove()
 	r := p.copyTo(ctx, p.records.Wrap(checkingSink{able: able}), "would reject", progress)
 	rejected := 0
-	for _, s := range p.shards {
+	for _, s := range p.all {
 		rejected += len(s.refused)
 	}
 	if rejected > 0 {

@@ -19,8 +19,11 @@ import (
 
 const (
 	pollInterval = 10 * time.Millisecond
-	// maxRefusedBytes limits the temporary dead-letter queue.
+	// maxRefusedBytes limits the temporary dead-letter queue, besides the letters that are copied into it.
 	maxRefusedBytes = 1 << 30
+	// The letters are copied this much at a time.
+	copyRecords = 16 << 10
+	copyBytes   = 4 << 20
 )
 
 // Delivery configures Plan.Deliver.
@@ -39,7 +42,7 @@ type Delivery struct {
 
 // Deliver sends the records, until all are finished, a timeout has passed or ctx is done.
 func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
-	if len(p.shards) == 0 {
+	if p.isEmpty() {
 		return Result{}, nil
 	}
 	refused, remove, err := p.openTemporaryQueue()
@@ -51,31 +54,84 @@ func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
 	to.Drain.MaxAge = 0  // they are old on purpose
 	to.Drain.SourceSet = p.routings.candidates()
 	to.Drain.OpenRecord = p.records.ForFields()
-	d, err := drain.New(p.shards, p.records.Wrap(to.Sink), refused, to.Drain)
-	if err != nil {
-		return Result{}, err
-	}
-	running, stop := context.WithCancel(ctx)
-	ended := make(chan error, 1)
-	go func() { ended <- d.Run(running) }()
-	p.await(ctx, d, refused, to)
-	stop()
-	if err := <-ended; err != nil {
-		return Result{}, err
-	}
+	to.Sink = p.records.Wrap(to.Sink)
 
-	last := p.observe(d, refused)
-	r := Result{Records: last.delivered}
-	if !last.atEnd && ctx.Err() == nil {
-		r.Problems = append(r.Problems, "the destination does not accept the records: "+last.lastError)
+	var r Result
+	var itemsDiscarded uint64
+	for ctx.Err() == nil {
+		shards, ok := p.nextStage()
+		if !ok {
+			break
+		}
+		if err := p.copyLetters(ctx, refused); err != nil {
+			r.Problems = append(r.Problems, fmt.Sprintf("cannot copy the records of the dead-letter queue to a "+
+				"temporary directory: %v; set TMPDIR to one with enough space", err))
+			break
+		}
+		last, err := p.deliverStage(ctx, shards, refused, to, r.Records)
+		if err != nil {
+			return Result{}, err
+		}
+		r.Records += last.delivered
+		itemsDiscarded += last.itemsDiscarded
+		if isStopped := !last.atEnd || last.untried > 0; isStopped && ctx.Err() == nil {
+			r.Problems = append(r.Problems, "the destination does not accept the records: "+last.lastError)
+			break
+		}
 	}
-	if last.itemsDiscarded > 0 {
+	if itemsDiscarded > 0 {
 		r.Problems = append(r.Problems, fmt.Sprintf("the destination discarded %s of requests that it accepted",
-			units.Count(last.itemsDiscarded, "item")))
+			units.Count(itemsDiscarded, "item")))
 	}
 	problems, err := p.collectRefused(refused)
 	r.Problems = append(r.Problems, problems...)
 	return p.complete(r), err
+}
+
+// copyLetters puts the letters of the stage into the queue of the drain, which sends them before the later records of
+// their keys. They start afresh, whatever became of them at the daemon.
+func (p *Plan) copyLetters(ctx context.Context, queue *deadletter.Store) error {
+	before := queue.Stats()
+	for batch := range p.letterBatches(copyRecords, copyBytes) {
+		if ctx.Err() != nil {
+			return nil
+		}
+		letters := make([]deadletter.Letter, len(batch))
+		for i, letter := range batch {
+			letters[i] = letter.As(deadletter.Spilled)
+		}
+		if err := queue.Import(context.WithoutCancel(ctx), letters...); err != nil {
+			return err
+		}
+		notePassed(batch)
+	}
+	// Later records follow a failing one only while a quarter of the queue is free.
+	copied := queue.Stats().Bytes - before.Bytes
+	queue.SetMaxBytes(before.MaxBytes + copied/3*4)
+	return nil
+}
+
+// deliverStage runs a drain for the queue and the shards. earlier is how many records the stages before have delivered.
+func (p *Plan) deliverStage(ctx context.Context, shards []*shard, queue *deadletter.Store, to Delivery, earlier uint64,
+) (observation, error) {
+	d, err := drain.New(shards, to.Sink, queue, to.Drain)
+	if err != nil {
+		return observation{}, err
+	}
+	report := to.Progress
+	to.Progress = func(progress Progress) {
+		progress.Records += earlier
+		report(progress)
+	}
+	running, stop := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- d.Run(running) }()
+	p.await(ctx, d, shards, queue, to)
+	stop()
+	if err := <-ended; err != nil {
+		return observation{}, err
+	}
+	return observe(d, shards, queue), nil
 }
 
 // openTemporaryQueue returns the dead-letter queue of this run. It is encrypted like the log.
@@ -103,19 +159,21 @@ func (p *Plan) openTemporaryQueue() (store *deadletter.Store, remove func(), err
 type observation struct {
 	delivered, itemsDiscarded uint64
 	attempts, failures        uint64
+	untried                   uint64 // letters that were copied into the queue
 	lastError                 string
 	atEnd                     bool // every record was delivered or is in the queue
 	retriesLeft               bool // the drain will retry records in the queue
 	refusing                  bool // see Delivery.RefusalTimeout
 }
 
-func (p *Plan) observe(d *drain.Drain, refused *deadletter.Store) (o observation) {
+func observe(d *drain.Drain, shards []*shard, refused *deadletter.Store) (o observation) {
 	// A record is in the queue before the cursor passes it, so in this order none is missed.
-	o.atEnd = !slices.ContainsFunc(p.shards, func(s *shard) bool { return !s.atEnd() })
+	o.atEnd = !slices.ContainsFunc(shards, func(s *shard) bool { return !s.atEnd() })
 	queue := refused.Stats()
-	o.retriesLeft = queue.Parked+queue.Requeued > 0
+	o.retriesLeft = queue.Letters > queue.Of(deadletter.Dead).Letters
+	o.untried = uint64(queue.Of(deadletter.Spilled).Letters)
 	stats := d.Stats()
-	o.refusing = o.atEnd && stats.Requeued.Deferred == 0
+	o.refusing = o.atEnd && o.untried == 0 && stats.Requeued.Deferred == 0
 	o.refusing = o.refusing || d.KeyStats().Stuck > 0 // the rest of the log may wait for that key
 	var lastErrorAt time.Time
 	for _, s := range append(stats.Shards, stats.Requeued) {
@@ -133,7 +191,7 @@ func (p *Plan) observe(d *drain.Drain, refused *deadletter.Store) (o observation
 }
 
 // await returns when the drain should stop.
-func (p *Plan) await(ctx context.Context, d *drain.Drain, refused *deadletter.Store, to Delivery) {
+func (p *Plan) await(ctx context.Context, d *drain.Drain, shards []*shard, refused *deadletter.Store, to Delivery) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var before observation
@@ -146,7 +204,8 @@ func (p *Plan) await(ctx context.Context, d *drain.Drain, refused *deadletter.St
 			return
 		case <-tick.C:
 		}
-		now := p.observe(d, refused)
+		now := observe(d, shards, refused)
+		p.lettersLeft = now.untried
 		if now.atEnd && !now.retriesLeft {
 			return
 		}
@@ -189,13 +248,16 @@ func (p *Plan) await(ctx context.Context, d *drain.Drain, refused *deadletter.St
 func (p *Plan) collectRefused(refused *deadletter.Store) (problems []string, err error) {
 	count := 0
 	opener := p.records.Opener()
+	var places account.Places
 	for letter, err := range refused.List() {
 		if err != nil {
 			return nil, fmt.Errorf("read the rejected records: %w", err)
 		}
-		number, pos, _ := account.Place(letter.Segment, letter.Index)
-		i := slices.IndexFunc(p.shards, func(s *shard) bool { return s.number == number })
-		p.shards[i].noteRefused(pos)
+		number, pos, _ := places.Of(&letter.Coordinate)
+		p.shardNumbered(number).noteRefused(pos)
+		if letter.Kind() == deadletter.Spilled { // the run ended before its turn
+			continue
+		}
 		count++
 		if count <= maxProblems {
 			_ = opener.Restore(&letter.Record) // then it keeps the id that this log gave it

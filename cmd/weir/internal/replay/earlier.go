@@ -22,6 +22,7 @@ func FindEarlier(ctx context.Context, o Options) (*Earlier, error) {
 		return nil, nil
 	}
 	safe, cause := history.Read(o.Data).DeliveredBefore(o.Since)
+	o.Letters = nil
 	o.Until = o.Since
 	o.Since = safe
 	if safe.IsZero() {

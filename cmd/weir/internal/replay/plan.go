@@ -12,6 +12,7 @@
 //	that waits in the sink's backlog            left to the daemon, and counted in Plan.Undelivered
 //	in the sink's dead-letter queue             the same
 //	that the sink gave up                       the same
+//	that only a dead-letter queue still has     sent, if Options.Letters selects it (letters.go)
 //	whose segment was deleted before the plan   reported in Plan.Missing
 //	that is deleted, damaged or locked later    reported in Result.Problems
 //	that the destination does not accept        the same
@@ -51,6 +52,9 @@ type Options struct {
 	Sink string
 	// OnlyDelivered leaves out the records that the daemon has not delivered to Sink.
 	OnlyDelivered bool
+	// Letters, unless it is nil, selects the records in the dead-letter queues, by the sink whose queue has them and
+	// by their route. It must be nil with OnlyDelivered.
+	Letters func(sink string, route config.Route) bool
 	// Routing, unless it is nil, says which records are for the destination. Unrouted ones are sent only if the
 	// cursor of Sink proves that the daemon routed them to it.
 	Routing func(config.Route) config.Routing
@@ -60,7 +64,7 @@ type Options struct {
 	Resume Remainder
 }
 
-// Plan is a snapshot of the records to replay. It can be run once.
+// Plan is a snapshot of the records to replay. It can be run once, and must be closed.
 type Plan struct {
 	Numbers config.Numbers
 	// Retains is false if the daemon last ran with retention off.
@@ -82,6 +86,10 @@ type Plan struct {
 	records  *opening.Table
 	shards   []*shard // those with selected records
 	all      []*shard
+
+	queues         []queue
+	letterProblems []string // found during the run
+	lettersLeft    uint64   // of the present stage, in the queue of Deliver
 }
 
 // window is a range of append times in Unix nanoseconds. until is exclusive.
@@ -101,6 +109,9 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 	p.findGained(ctx)
 	for _, s := range p.shards {
 		p.countDoubtful(ctx, s)
+	}
+	if ctx.Err() != nil {
+		p.Close()
 	}
 	return p, ctx.Err()
 }
@@ -127,7 +138,7 @@ func selectRecords(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	undelivered, err := readUndelivered(o, cursors)
+	undelivered, err := readUndelivered(o, p.window, cursors)
 	if err != nil {
 		return nil, err
 	}
@@ -149,21 +160,38 @@ func selectRecords(ctx context.Context, o Options) (*Plan, error) {
 		p.Retains = p.Retains || dir.Horizon.Exists()
 		p.addShard(ctx, dir, undelivered[dir.Number], pastRoutesOf(cursors[dir.Number]))
 	}
+	if o.Letters != nil {
+		p.openQueues()
+		p.selectLetters(ctx)
+	}
+	for _, s := range p.all {
+		p.addGaps(s)
+	}
 	p.checkResume(listed)
 	p.Missing = shorten(p.Missing)
+	if ctx.Err() != nil {
+		p.Close()
+	}
 	return p, ctx.Err()
 }
 
-func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered undeliveredRanges, past pastRoutes) {
+func (p *Plan) newShard(number int) *shard {
 	s := &shard{
-		number: dir.Number, data: p.opts.Data, codec: p.opts.Codec, wanted: tally.Ranges{everything()},
-		routings: p.routings, past: past, torn: p.torn, synced: inventory.Synced(p.opts.Data, dir.Number),
-		listed: dir.Segments,
+		number: number, data: p.opts.Data, codec: p.opts.Codec, wanted: tally.Ranges{everything()},
+		routings: p.routings, torn: p.torn,
 	}
 	p.all = append(p.all, s)
 	if p.opts.Resume != nil {
-		s.wanted = p.opts.Resume[dir.Number]
+		s.wanted = p.opts.Resume[number]
 	}
+	return s
+}
+
+func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered undeliveredRanges, past pastRoutes) {
+	s := p.newShard(dir.Number)
+	s.past = past
+	s.synced = inventory.Synced(p.opts.Data, dir.Number)
+	s.listed = dir.Segments
 	var present []*segmentFile
 	for _, listed := range dir.Segments {
 		if ctx.Err() != nil {
@@ -189,9 +217,8 @@ func (p *Plan) addShard(ctx context.Context, dir retained.Shard, undelivered und
 			s.selected = append(s.selected, selected...)
 		}
 	}
-	for _, g := range findGaps(dir.Horizon, present) {
-		p.addGap(s, g)
-	}
+	s.gaps = findGaps(dir.Horizon, present)
+	p.Undelivered.addWithoutSegment(undelivered, s.wanted, present)
 	for _, f := range dir.Shadowed {
 		if !f.Retained || p.window.overlaps(f.First, f.Last) {
 			p.Missing = append(p.Missing, f.Path+" was not replayed, because a segment from another data directory "+
@@ -216,7 +243,7 @@ func (p *Plan) checkResume(listed []retained.Shard) {
 	}
 	for _, shard := range slices.Sorted(maps.Keys(p.opts.Resume)) {
 		last, exists := newest[shard]
-		for _, r := range p.opts.Resume[shard] {
+		for _, r := range p.opts.Resume[shard].Without(p.shardNumbered(shard).letters) {
 			if !exists || r.From.Segment > last {
 				p.Missing = append(p.Missing, fmt.Sprintf("--resume has %s, but %s has no such shard or segment: "+
 					"use the configuration of the replay that printed it", formatRange(shard, r), p.opts.Path))
@@ -233,14 +260,16 @@ func (p *Plan) addUnreadable(f *segmentFile, err error) {
 	p.Missing = append(p.Missing, fmt.Sprintf("%s was not replayed: %s", f.Address(), describeOpenError(err)))
 }
 
-func (p *Plan) addGap(s *shard, g gap) {
+func (p *Plan) addGaps(s *shard) {
 	fromTheOldest := p.opts.Since.IsZero() && p.opts.Resume == nil
-	expected := g.expired && fromTheOldest
-	inRange := s.wants(g.positions) && p.window.overlaps(g.first, g.last)
-	if expected || !inRange {
-		return
+	inSegments := s.wanted.Without(s.letters) // a remainder has the positions of its letters exactly
+	for _, g := range s.gaps {
+		expected := g.expired && fromTheOldest
+		inRange := inSegments.Overlaps(g.positions) && p.window.overlaps(g.first, g.last)
+		if inRange && !expected {
+			p.Missing = append(p.Missing, fmt.Sprintf("shard %d: %v", s.number, g))
+		}
 	}
-	p.Missing = append(p.Missing, fmt.Sprintf("shard %d: %v", s.number, g))
 }
 
 // Result says what a replay has done.
@@ -261,12 +290,19 @@ type Progress struct {
 	Yielding  bool          // it is slowed down, because the daemon is behind
 }
 
+func (p *Plan) isEmpty() bool { return len(p.shards) == 0 && p.Letters() == 0 }
+
 func (p *Plan) percent() uint64 {
 	var total, left uint64
 	for _, s := range p.shards {
 		total += s.selected.Count()
 		left += s.selected.Without(s.passed()).Count()
 	}
+	for _, s := range p.all {
+		total += s.letters.Count()
+		left += s.letters.Count() - s.passedLetters.Count()
+	}
+	left = min(left+p.lettersLeft, total)
 	return 100 * (total - left) / cmp.Or(total, 1)
 }
 
@@ -274,7 +310,8 @@ func (p *Plan) percent() uint64 {
 func (p *Plan) complete(r Result) Result {
 	r.Remainder = Remainder{}
 	var unread []string
-	for _, s := range p.shards {
+	unread = append(unread, p.letterProblems...)
+	for _, s := range p.all {
 		unread = append(unread, s.problems()...)
 		if left := s.remainder(); len(left) > 0 {
 			r.Remainder[s.number] = left

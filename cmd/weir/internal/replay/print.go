@@ -24,44 +24,89 @@ func (p *Plan) Count(ctx context.Context, progress func(Progress)) Result {
 	return p.copyTo(ctx, sinks.Discard{}, "could not count", progress)
 }
 
-// Print writes the records as the file sink does, one shard after the other.
+// Print writes the records as the file sink does. Those of each shard are in the order of the log.
 func (p *Plan) Print(ctx context.Context, out io.Writer, progress func(Progress)) Result {
 	return p.copyTo(ctx, p.records.Wrap(&lineSink{out: out}), "could not print", progress)
 }
 
 // copyTo needs no drain, because a retry cannot help these sinks. failure introduces a rejected record.
 func (p *Plan) copyTo(ctx context.Context, to sinks.Sink, failure string, progress func(Progress)) Result {
-	var r Result
-	var err error
-	for _, s := range p.shards {
-		reader := s.NewReader(s.selected[0].From)
-		reader.OnlySet(p.routings.candidates())
-		for err == nil && ctx.Err() == nil && !s.atEnd() {
-			err = s.copyBatch(context.WithoutCancel(ctx), reader, to, failure, &r)
-			progress(Progress{Records: r.Records, Percent: p.percent})
+	c := &copier{plan: p, to: to, failure: failure, progress: progress}
+	for ctx.Err() == nil {
+		shards, ok := p.nextStage()
+		if !ok {
+			break
 		}
-		reader.Close() // read-only
+		if err := c.copyStage(ctx, shards); err != nil {
+			c.result.Problems = append(c.result.Problems, err.Error())
+			break
+		}
 	}
-	if err != nil {
-		r.Problems = append(r.Problems, err.Error())
-	}
-	return p.complete(r)
+	return p.complete(c.result)
 }
 
-// copyBatch passes on the next records, and adds them to r.
-func (s *shard) copyBatch(ctx context.Context, reader *wab.Reader, to sinks.Sink, failure string, r *Result) error {
-	batch, err := reader.Next(nil, batchRecords, batchBytes, wab.Position{})
-	if err != nil {
-		return err
+// copier is one call of copyTo.
+type copier struct {
+	plan     *Plan
+	to       sinks.Sink
+	failure  string
+	progress func(Progress)
+	result   Result
+}
+
+func (c *copier) copyStage(ctx context.Context, shards []*shard) error {
+	for letters := range c.plan.letterBatches(batchRecords, batchBytes) {
+		if ctx.Err() != nil {
+			return nil
+		}
+		var batch []record.Record
+		for _, letter := range letters {
+			batch = append(batch, letter.Record)
+		}
+		if err := c.copyBatch(ctx, letters[0].shard, batch); err != nil {
+			return err
+		}
+		notePassed(letters)
+	}
+	for _, s := range shards {
+		if err := c.copySegments(ctx, s); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *copier) copySegments(ctx context.Context, s *shard) error {
+	from, _ := s.Cursor()
+	reader := s.NewReader(from)
+	defer reader.Close() // read-only
+	reader.OnlySet(c.plan.routings.candidates())
+	var positions locator
+	for ctx.Err() == nil && !s.atEnd() {
+		batch, err := reader.Next(nil, batchRecords, batchBytes, wab.Position{})
+		if err != nil {
+			return err
+		}
+		batch = slices.DeleteFunc(batch, func(stored record.Record) bool {
+			return !s.takes(stored.Source, positions.of(&stored))
+		})
+		if err := c.copyBatch(ctx, s, batch); err != nil {
+			return err
+		}
+		s.Confirm(reader.Position(), nil)
+	}
+	return nil
+}
+
+// copyBatch passes on records of a shard, and adds them to the result.
+func (c *copier) copyBatch(ctx context.Context, s *shard, batch []record.Record) error {
+	r := &c.result
+	defer func() { c.progress(Progress{Records: r.Records, Percent: c.plan.percent}) }()
+	if len(batch) == 0 {
+		return nil
 	}
 	var positions locator
-	batch = slices.DeleteFunc(batch, func(stored record.Record) bool {
-		return !s.takes(stored.Source, positions.of(&stored))
-	})
-	var outcomes []sinks.Outcome
-	if len(batch) > 0 {
-		outcomes = to.Deliver(ctx, sinks.Batch{Shard: s.number, Records: batch, Attempt: 1})
-	}
+	outcomes := c.to.Deliver(context.WithoutCancel(ctx), sinks.Batch{Shard: s.number, Records: batch, Attempt: 1})
 	for i, o := range outcomes {
 		switch o.Verdict {
 		case sinks.Delivered:
@@ -70,13 +115,12 @@ func (s *shard) copyBatch(ctx context.Context, reader *wab.Reader, to sinks.Sink
 		case sinks.Reject:
 			s.noteRefused(positions.of(&batch[i]))
 			if len(r.Problems) < maxProblems {
-				r.Problems = append(r.Problems, fmt.Sprintf("%s %s: %s", failure, batch[i].ID, o.Reason))
+				r.Problems = append(r.Problems, fmt.Sprintf("%s %s: %s", c.failure, batch[i].ID, o.Reason))
 			}
 		default:
 			return fmt.Errorf("print the records: %s", o.Reason)
 		}
 	}
-	s.Confirm(reader.Position(), nil)
 	return nil
 }
 

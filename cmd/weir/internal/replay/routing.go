@@ -107,7 +107,8 @@ func (s *shard) judge(source record.Source, pos wab.Position) verdict {
 // takes reports whether a record is part of the replay.
 func (s *shard) takes(source record.Source, pos wab.Position) bool {
 	v := s.judge(source, pos)
-	return (v == routed || v == unproven) && s.selected.Has(pos)
+	isRouted := v == routed || v == unproven || s.queued.Has(pos)
+	return isRouted && s.selected.Has(pos)
 }
 
 // countDoubtful counts the selected records that are not known to be for the sink, or for other sinks.
@@ -127,6 +128,7 @@ func (p *Plan) countDoubtful(ctx context.Context, s *shard) {
 	s.each(ctx, record.SetOf(doubtful...), func(r *record.Record, pos wab.Position) {
 		route := p.Numbers[r.Source]
 		switch v := s.judge(r.Source, pos); {
+		case s.queued.Has(pos):
 		case v == unrouted:
 			p.Unrouted[sourceName(route)]++
 		case v == gained:

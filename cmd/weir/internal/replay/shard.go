@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -32,6 +33,15 @@ type shard struct {
 	torn     map[string]bool // see readTornWrites
 	synced   wab.Position    // see inventory.Synced
 
+	gaps []gap
+
+	// Selected records are read from the dead-letter queues if their segments are gone.
+	letters          tally.Ranges
+	queued           tally.Ranges // records in selected that are letters too, which proves their route
+	staged, unstaged tally.Ranges // the letters of the present stage, and of later ones
+	passedLetters    tally.Ranges // those that the run has dealt with, whatever the outcome
+	stageEnd         wab.Position // of the segments of the present stage; zero before the run
+
 	mu       sync.Mutex
 	cursor   wab.Position
 	finished []wab.Range // ahead of the cursor
@@ -46,14 +56,24 @@ type unreadRecords struct {
 
 func (s *shard) wants(r wab.Range) bool { return s.wanted.Overlaps(r) }
 
-func (s *shard) end() wab.Position { return s.selected[len(s.selected)-1].To }
+func (s *shard) end() wab.Position { return cmp.Or(s.stageEnd, s.selected[len(s.selected)-1].To) }
+
+// stagedFiles returns the files up to the end.
+func (s *shard) stagedFiles() []*segmentFile {
+	last := s.end().Segment
+	return s.files[:sort.Search(len(s.files), func(i int) bool { return s.files[i].Number > last })]
+}
+
+// fileAt returns the file of a selected record.
+func (s *shard) fileAt(pos wab.Position) *segmentFile { return s.From(pos).(*segmentFile) }
 
 func (s *shard) From(pos wab.Position) segfile.Segment {
-	i := sort.Search(len(s.files), func(i int) bool { return s.files[i].Number >= pos.Segment })
-	if i == len(s.files) {
+	files := s.stagedFiles()
+	i := sort.Search(len(files), func(i int) bool { return files[i].Number >= pos.Segment })
+	if i == len(files) {
 		return nil
 	}
-	return s.files[i]
+	return files[i]
 }
 
 func (s *shard) Await(ctx context.Context, pos wab.Position) error {
@@ -99,7 +119,8 @@ func (s *shard) Stats() wab.Stats {
 }
 
 func (s *shard) SegmentStates(limit int) (states []wab.SegmentState) {
-	for _, f := range s.files[max(0, len(s.files)-limit):] {
+	files := s.stagedFiles()
+	for _, f := range files[max(0, len(files)-limit):] {
 		states = append(states, wab.SegmentState{Number: f.Number, Records: f.extent.Records})
 	}
 	return states
@@ -164,12 +185,13 @@ func (s *shard) remainder() tally.Ranges {
 	for _, u := range s.unread {
 		failed = append(failed, u.positions...)
 	}
-	replayed := passed.Without(tally.Union(failed))
+	replayed := tally.Union(passed.Without(s.letters), s.passedLetters).Without(tally.Union(failed))
+	letters := s.letters.Without(replayed)
 	left := s.selected.Without(replayed)
 	if len(left) == 0 {
-		return nil
+		return letters
 	}
 	// left has a range for each segment. The next plan drops what lies between them again.
 	hull := tally.Ranges{{From: left[0].From, To: left[len(left)-1].To}}
-	return intersect(hull.Without(replayed), s.wanted)
+	return tally.Union(letters, intersect(hull.Without(replayed), s.wanted))
 }

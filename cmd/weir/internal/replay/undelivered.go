@@ -4,17 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/dropped"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // Undelivered counts the records in the range that Options.OnlyDelivered leaves out. Waiting and GivenUp include
@@ -22,7 +18,7 @@ import (
 type Undelivered struct{ Waiting, DeadLetters, GivenUp uint64 }
 
 // undeliveredRanges has their positions in one shard. A record is in none of them if its fate is in doubt.
-type undeliveredRanges struct{ waiting, deadLetters, givenUp tally.Ranges }
+type undeliveredRanges struct{ waiting, spilled, deadLetters, givenUp tally.Ranges }
 
 // remove returns the selected records that are not in r, and counts the others.
 func (u *Undelivered) remove(selected tally.Ranges, r undeliveredRanges) tally.Ranges {
@@ -32,9 +28,21 @@ func (u *Undelivered) remove(selected tally.Ranges, r undeliveredRanges) tally.R
 		return before - selected.Count()
 	}
 	u.DeadLetters += take(r.deadLetters)
+	u.Waiting += take(r.spilled)
 	u.GivenUp += take(r.givenUp)
 	u.Waiting += take(r.waiting)
 	return selected
+}
+
+// addWithoutSegment counts the wanted letters that remove never sees, because their segments are gone.
+func (u *Undelivered) addWithoutSegment(r undeliveredRanges, wanted tally.Ranges, present []*segmentFile) {
+	var segments tally.Ranges
+	for _, f := range present {
+		segments = append(segments, segmentRange(f.Number, f.Number+1))
+	}
+	gone := wanted.Without(tally.Union(segments))
+	u.Waiting += intersect(r.spilled, gone).Count()
+	u.DeadLetters += intersect(r.deadLetters, gone).Count()
 }
 
 // readCursors returns the cursors of o.Sink by shard. There are none for a sink that the daemon has not run with.
@@ -54,11 +62,11 @@ func readCursors(o Options) (map[int]cursorfile.State, error) {
 }
 
 // readUndelivered returns the ranges by shard.
-func readUndelivered(o Options, cursors map[int]cursorfile.State) (map[int]undeliveredRanges, error) {
+func readUndelivered(o Options, w window, cursors map[int]cursorfile.State) (map[int]undeliveredRanges, error) {
 	if !o.OnlyDelivered {
 		return nil, nil
 	}
-	letters, err := readLetters(o)
+	spilled, others, err := letterPositions(o, w)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the dead letters: %w", err)
 	}
@@ -70,7 +78,7 @@ func readUndelivered(o Options, cursors map[int]cursorfile.State) (map[int]undel
 	all := map[int]undeliveredRanges{}
 	for shard, cursor := range cursors {
 		all[shard] = undeliveredRanges{
-			waiting: waiting(cursor), deadLetters: tally.Union(letters[shard]),
+			waiting: waiting(cursor), spilled: spilled[shard], deadLetters: others[shard],
 			givenUp: tally.Union(givenUp(cursor), drops[shard]),
 		}
 	}
@@ -95,24 +103,22 @@ func givenUp(cursor cursorfile.State) tally.Ranges {
 	return tally.Union(skipped.Without(forSomeSourcesOnly), t.Ranges(tally.Dropped))
 }
 
-func readLetters(o Options) (map[int][]wab.Range, error) {
-	dir, err := vfs.OpenDir(filepath.Join(o.Path, config.DeadLetterDir(o.Sink)))
+// letterPositions returns, by shard, the letters of o.Sink in w. The record of an unreadable letter is replayed.
+func letterPositions(o Options, w window) (spilled, others map[int]tally.Ranges, err error) {
+	queue, err := inventory.OpenQueue(o.Path, o.Sink, o.Codec)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	defer dir.Close() // read-only
-	store, err := deadletter.Open(dir, deadletter.Options{Codec: o.Codec, ReadOnly: true})
-	if err != nil {
-		return nil, err
+	defer queue.Close()
+	positions := func(isSpilled bool) map[int]tally.Ranges {
+		found, _ := queue.Positions(func(l *deadletter.Letter) bool {
+			at := l.Appended.UnixNano()
+			return w.overlaps(at, at) && (l.Kind() == deadletter.Spilled) == isSpilled
+		})
+		return found
 	}
-	defer store.Close() // read-only
-	byShard := map[int][]wab.Range{}
-	for letter, err := range store.List() {
-		if err != nil {
-			continue // the record of an unreadable letter is replayed
-		}
-		shard, pos, _ := account.Place(letter.Segment, letter.Index)
-		byShard[shard] = append(byShard[shard], tally.Run(pos, 1))
+	if queue.Undelivered().Letters(deadletter.Spilled) > 0 {
+		spilled = positions(true)
 	}
-	return byShard, nil
+	return spilled, positions(false), nil
 }

@@ -257,8 +257,10 @@ function details(st) {
 			["Retried", records(total("retried_records"))],
 		];
 	}));
+	const spilled = st.sinks.reduce((n, s) => n + (s.spill?.records ?? 0), 0);
 	pairs("disk", [
 		["Log", `${size(st.used_bytes)} of ${size(st.max_bytes)}`],
+		st.dead_letters.file_bytes ? ["Dead-letter files", size(st.dead_letters.file_bytes) + (spilled ? `, with ${records(spilled)} of busy order keys` : "")] : null,
 		["File system", st.disk_bytes ? `${size(st.free_bytes)} free of ${size(st.disk_bytes)}` : "unknown"],
 		st.file_system?.caveat ? ["Durability", `On ${st.file_system.type}, ${st.file_system.caveat}.`] : null,
 		st.retention?.since ? ["Replay", `back to ${new Date(st.retention.since).toLocaleString()}; ${size(st.retention.bytes)} retained`] : null,

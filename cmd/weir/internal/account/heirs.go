@@ -1,0 +1,168 @@
+package account
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// When a sink is removed or loses a source, its records in the log go to the sinks that take their source, unless
+// those have them. Its letters must fare the same, or a spill would cause duplicates and break the order of a key.
+//
+//	a letter that is   goes to each sink that takes its source,                 and is then
+//	spilled, blocked   unless the sink has its own copy                         the same
+//	failed             unless the sink keeps an order, and has its own copy     requeued
+//	requeued           always                                                   the same
+//	dead               unless the sink has its own copy; but only if it holds   the same
+//	                   back its key at one of them, and otherwise it stays
+//
+// A sink has its own copy if the record waits for it in the log, or if its cursor proves that it has finished the
+// record. Without proof it gets the letter.
+
+// Heir is a sink that may get the letters of another. It is not safe for concurrent use.
+type Heir struct {
+	sources       record.SourceSet
+	keepsOrder    bool
+	deadBlocksKey bool
+	inLog         func(*deadletter.Letter) bool
+	histories     map[int][]history // by shard
+	places        Places
+}
+
+// history is what a cursor says about the past of its sink.
+type history struct {
+	cursor cursorfile.State
+	tally  tally.Tally
+}
+
+// NewHeir describes a sink that starts with the given sources and options. former has its cursors as the last run
+// stored them. inLog reports whether the log has the record of a letter, and has not passed it.
+func NewHeir(sources record.SourceSet, o drain.Options, former map[int]cursorfile.State,
+	inLog func(*deadletter.Letter) bool,
+) *Heir {
+	h := &Heir{
+		sources: sources, inLog: inLog, histories: map[int][]history{},
+		keepsOrder:    o.OrderKey != "" || o.NeverOvertake,
+		deadBlocksKey: o.OrderKey != "" && o.NeverOvertake,
+	}
+	for shard, cursor := range former {
+		if t, ok := tally.Of(cursor); ok {
+			h.histories[shard] = append(h.histories[shard], history{cursor, t})
+		}
+	}
+	return h
+}
+
+// Heir is NewHeir for the present state of an open account.
+func (a *Account) Heir(o drain.Options) *Heir {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	backlogs := a.backlogsLocked()
+	var places Places
+	h := NewHeir(a.opts.Sources, o, a.opts.Former, func(l *deadletter.Letter) bool {
+		shard, pos, ok := places.Of(&l.Coordinate)
+		if !ok || shard >= len(a.shards) {
+			return false
+		}
+		s := a.shards[shard]
+		return backlogs[s].Has(pos) && s.takes(l.Source, pos) && !s.isForeign(l.Segment)
+	})
+	for _, s := range a.shards { // what it has finished since the start
+		at, _ := s.Cursor()
+		known := tally.Tally{From: s.tally.From, Runs: slices.Clone(s.tally.Runs)}
+		now := history{cursorfile.State{Next: at, Finished: s.Finished()}, known}
+		h.histories[s.number] = append(h.histories[s.number], now)
+	}
+	return h
+}
+
+// KeepsOrder reports whether the sink must have its letters before it sends later records.
+func (h *Heir) KeepsOrder() bool { return h.keepsOrder }
+
+func (h *Heir) hasOwnCopy(l *deadletter.Letter) bool {
+	shard, pos, ok := h.places.Of(&l.Coordinate)
+	finished := func(past history) bool { return past.provesFinished(l.Source, pos, h.places.Run()) }
+	return ok && (slices.ContainsFunc(h.histories[shard], finished) || h.inLog(l))
+}
+
+// provesFinished reports whether the sink took the source of a record when its cursor passed that record.
+func (h *history) provesFinished(source record.Source, pos wab.Position, run uint64) bool {
+	isRoute := func(r cursorfile.Route) bool { return r.Source == uint64(source) }
+	tookSource := len(h.cursor.Routes) == 0 || slices.ContainsFunc(h.cursor.Routes, isRoute)
+	isOfThisLog := h.tally.HasRun(run) // a merged directory can have another record at that position
+	return tookSource && isOfThisLog && !pos.Before(h.tally.From) && !h.cursor.Needs(source, pos)
+}
+
+// Transfer is what becomes of one letter.
+type Transfer struct {
+	Letter deadletter.Letter // as the heirs get it
+	Was    deadletter.Kind
+	To     []int // indexes of the heirs; empty if all have their own copy
+	Stays  bool  // no heir takes it
+}
+
+// Transfers applies the table to the letters of a sink that now takes only the sources for which keeps is true.
+func Transfers(letters iter.Seq2[deadletter.Letter, error], keeps func(record.Source) bool, heirs []*Heir,
+) iter.Seq2[Transfer, error] {
+	return func(yield func(Transfer, error) bool) {
+		for l, err := range letters {
+			var t Transfer
+			if err == nil && keeps(l.Source) {
+				continue
+			} else if err == nil {
+				t = transfer(l, heirs)
+			}
+			if !yield(t, err) {
+				return
+			}
+		}
+	}
+}
+
+func transfer(l deadletter.Letter, heirs []*Heir) Transfer {
+	t := Transfer{Letter: l, Was: l.Kind(), Stays: true}
+	blocksKey := false
+	for i, h := range heirs {
+		if !h.sources.Has(l.Source) {
+			continue
+		}
+		t.Stays = false
+		if h.needs(&l) {
+			t.To = append(t.To, i)
+			blocksKey = blocksKey || h.deadBlocksKey
+		}
+	}
+	if t.Was == deadletter.Failed {
+		t.Letter = l.As(deadletter.Requeued)
+	}
+	if t.Was == deadletter.Dead && !blocksKey {
+		t.To = nil
+		t.Stays = true
+	}
+	return t
+}
+
+func (h *Heir) needs(l *deadletter.Letter) bool {
+	switch l.Kind() {
+	case deadletter.Requeued:
+		return true
+	case deadletter.Failed:
+		return !h.keepsOrder || !h.hasOwnCopy(l)
+	case deadletter.Dead, deadletter.Blocked, deadletter.Spilled:
+	}
+	return !h.hasOwnCopy(l)
+}
+
+// ToHandOver iterates over the letters of an open store that Transfers may move, in the order of the log.
+func ToHandOver(store *deadletter.Store, heirs []*Heir) iter.Seq2[deadletter.Letter, error] {
+	if slices.ContainsFunc(heirs, func(h *Heir) bool { return h.deadBlocksKey }) {
+		return inLogOrder(store)
+	}
+	return store.InLogOrder(deadletter.Requeued, deadletter.Failed, deadletter.Blocked, deadletter.Spilled)
+}

@@ -1,0 +1,56 @@
+package condition
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+func spillScene() *scene {
+	s := newScene()
+	s.wait(time.Minute)
+	s.sink.Spill = &admin.Spill{Records: 7}
+	s.sink.OrderKeys = &admin.OrderKeys{Longest: []admin.KeyQueue{{Key: "big", Records: 7, AgeSeconds: 60}}}
+	return s
+}
+
+func (s *scene) textOf(name string) string {
+	Judge(&s.Status, s.facts)
+	for _, c := range s.Conditions {
+		if c.Name == name {
+			return c.String()
+		}
+	}
+	return ""
+}
+
+func TestKeysTakeTurnsOnlyWithinTheLimitsOfASpill(t *testing.T) {
+	for _, limit := range []string{"", "drain.deadletter_max_bytes", admin.LimitOfBacklog, admin.LimitOfDisk} {
+		s := spillScene()
+		s.sink.OrderKeys.SpillLimit = limit
+		text := s.textOf("behind")
+		if !strings.Contains(text, limit) || strings.Contains(text, "take turns") != (limit == "") {
+			t.Errorf("at the limit %q: %s", limit, text)
+		}
+	}
+}
+
+func TestTheForecastCountsASpill(t *testing.T) {
+	const perMinute = float64(1<<20) / 60
+	for want, change := range map[string]func(*scene){
+		"The log will be full in about 2 h":            func(s *scene) { s.known.SpillRoom = 30 << 20 },
+		"The file system will be full in about 20 min": func(s *scene) { s.FreeBytes = 20 << 20 },
+	} {
+		s := spillScene()
+		s.DiskBytes = 1 << 30
+		s.FreeBytes = 1 << 29
+		s.DeadLetters.FileBytes = 50 << 20
+		s.facts.LetterGrowth = perMinute
+		change(s)
+		if text := s.textOf("filling"); !strings.HasPrefix(text, want) || !strings.Contains(text, "50 MiB in dead-letter") {
+			t.Errorf("got %q, want %q", text, want)
+		}
+	}
+}

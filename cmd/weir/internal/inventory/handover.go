@@ -1,0 +1,106 @@
+package inventory
+
+import (
+	"errors"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/account"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// Handover is what a start does to the dead-letter queue of a sink that is removed, or that loses a source.
+type Handover struct {
+	Sink    string
+	Removed bool
+	// Spilled, Parked and Dead count the letters that leave the queue. Parked includes the requeued ones.
+	Spilled, Parked, Dead int64
+	// Staying counts the dead letters of those sources that do not.
+	Staying int64
+	// Gains counts the spilled records that each other sink gets, by its name.
+	Gains map[string]int64
+}
+
+// Handovers predicts them for a start with a plan. After an error, the result has the letters that could be read.
+func Handovers(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Handover, err error) {
+	cfg := &plan.Config
+	sinks := cfg.AllSinks()
+	former, unread := Cursors(data)
+	inLog, unlisted := notPassed(data)
+	var heirs []*account.Heir
+	kept := map[string]record.SourceSet{}
+	for _, s := range sinks {
+		kept[s.Name] = cfg.SourcesFor(s, plan.Numbers)
+		heirs = append(heirs, account.NewHeir(kept[s.Name], cfg.DrainOf(s), former[cfg.CursorName(s)], inLog))
+	}
+	names, err := Queues(data)
+	for _, name := range names {
+		sources, isConfigured := kept[name]
+		if isConfigured && sources.All() {
+			continue
+		}
+		queue, failed := OpenQueue(cfg.WAB.Dir, name, codec)
+		if failed != nil {
+			err = errors.Join(err, failed)
+			continue
+		}
+		h := Handover{Sink: name, Removed: !isConfigured, Gains: map[string]int64{}}
+		keeps := func(source record.Source) bool { return isConfigured && sources.Has(source) }
+		for t, damage := range account.Transfers(queue.All(), keeps, heirs) {
+			if damage != nil {
+				failed = damage
+				continue
+			}
+			h.count(&t, func(heir int) string { return sinks[heir].Name })
+		}
+		queue.Close()
+		if h.Spilled+h.Parked+h.Dead+h.Staying > 0 {
+			all = append(all, h)
+		}
+		err = errors.Join(err, failed)
+	}
+	if len(all) > 0 { // otherwise the cursors and segments do not matter
+		err = errors.Join(err, unread, unlisted)
+	}
+	return all, err
+}
+
+func (h *Handover) count(t *account.Transfer, nameOf func(heir int) string) {
+	if t.Stays {
+		h.Staying++
+		return
+	}
+	switch t.Was {
+	case deadletter.Dead:
+		h.Dead++
+	case deadletter.Requeued, deadletter.Failed, deadletter.Blocked:
+		h.Parked++
+	case deadletter.Spilled:
+		h.Spilled++
+		for _, heir := range t.To {
+			h.Gains[nameOf(heir)]++
+		}
+	}
+}
+
+// notPassed returns a function that reports whether the log has the record of a letter at or after its cursor.
+func notPassed(data vfs.FS) (func(*deadletter.Letter) bool, error) {
+	segments, err := segfile.List(data)
+	cursorOf := map[string]segfile.Position{} // by the address of a segment
+	byShard := map[int]segfile.Position{}
+	for _, info := range segments {
+		if _, known := byShard[info.Shard]; !known {
+			log, _, _ := cursors(data, info.Shard) // without a cursor, the log has passed nothing
+			byShard[info.Shard] = log.Next
+		}
+		cursorOf[info.Address] = byShard[info.Shard]
+	}
+	var places account.Places
+	return func(l *deadletter.Letter) bool {
+		cursor, exists := cursorOf[l.Segment]
+		_, pos, _ := places.Of(&l.Coordinate)
+		return exists && !pos.Before(cursor)
+	}, err
+}
