@@ -49,14 +49,15 @@ func wrongMode(path string, mode uint32) error {
 	return fmt.Errorf("%w (check the umask)", err)
 }
 
-// checkMode returns an error if a chmod of path to that mode has had no effect.
-func checkMode(path string, want uint32) error {
+// IgnoredMode returns an error if the mount of a socket has ignored the mode that Share gave it. The socket then still
+// serves its owner.
+func IgnoredMode(path, mode string) error {
 	var st unix.Stat_t
-	if err := unix.Lstat(path, &st); err != nil {
-		return fmt.Errorf("unix socket: stat %s: %w", path, err)
+	if !isEmulated(path) || unix.Lstat(path, &st) != nil {
+		return nil
 	}
-	if got := uint32(st.Mode) & 0o777; got != want {
-		return mountError(fmt.Errorf("unix socket: %s has mode %#o after a change to %#o", path, got, want), path)
+	if got := uint32(st.Mode) & 0o777; got != bitsOf(mode) {
+		return mountError(fmt.Errorf("unix socket: %s has mode %#o after a change to %s", path, got, mode), path)
 	}
 	return nil
 }

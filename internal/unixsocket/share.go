@@ -22,7 +22,7 @@ const (
 // socket keeps the process's group. The users also need access to the socket's directory.
 // A socket that the service manager created for another user keeps its mode and group.
 func (s *Socket) Share(mode, group string) error {
-	bits := map[string]uint32{ModeOwner: 0o600, ModeGroup: 0o660, ModeEverybody: 0o666}[mode]
+	bits := bitsOf(mode)
 	if bits == 0 {
 		return fmt.Errorf("unix socket: mode %q: use %s, %s or %s", mode, ModeOwner, ModeGroup, ModeEverybody)
 	}
@@ -47,7 +47,12 @@ func (s *Socket) Share(mode, group string) error {
 	if err := unix.Chmod(s.path, bits); err != nil {
 		return fmt.Errorf("unix socket: set the mode of %s: %w", s.path, err)
 	}
-	return checkMode(s.path, bits)
+	return nil
+}
+
+// bitsOf returns 0 for a mode that Share does not take.
+func bitsOf(mode string) uint32 {
+	return map[string]uint32{ModeOwner: 0o600, ModeGroup: 0o660, ModeEverybody: 0o666}[mode]
 }
 
 func groupID(group string) (int, error) {

@@ -189,6 +189,13 @@ func mountFailing(t *testing.T, fault disktest.Fault) string {
 	return at
 }
 
+func TestAMountThatIgnoresTheModeOfASocketIsAWarning(t *testing.T) {
+	r := newRigOn(t, mountWith(t, "bindfs", "--chmod-ignore", t.TempDir()), "data")
+	r.Env = append(r.Env, "WEIR_SOCKET="+r.dir+"/weir.sock", "WEIR_SOCKET_MODE=0666")
+	r.Start()
+	r.AwaitText(r.Log, func(text string) bool { return strings.Contains(text, "has mode 0600 after a change to 0666") })
+}
+
 // TestUnusualMountsStoreEachRecordOnce follows the remedies for exFAT: a umask, and sockets elsewhere.
 func TestARefusedMountGetsARemedyThatCanWork(t *testing.T) {
 	for _, tc := range []struct {

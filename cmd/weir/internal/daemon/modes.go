@@ -19,6 +19,9 @@ func warnOfClosedSocket(cfg *config.Config, log *slog.Logger) {
 	if cfg.Socket.Mode == unixsocket.ModeOwner {
 		return
 	}
+	if err := unixsocket.IgnoredMode(cfg.Socket.Path, cfg.Socket.Mode); err != nil {
+		log.Warn("other users cannot connect to the socket, whatever socket.mode says", "error", err)
+	}
 	if dir := unixsocket.ClosedDir(cfg.Socket.Path); dir != "" {
 		log.Warn("other users cannot reach the socket by this path, whatever socket.mode says, because they may not "+
 			"enter a directory; set socket.path to a path outside it", "directory", dir)
