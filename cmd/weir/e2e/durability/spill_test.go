@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
 func TestTheFiguresOfASpillAreTrue(t *testing.T) {
@@ -119,6 +120,10 @@ func (r *spillRig) stickBusyKey() {
 		queue := r.status().DeadLetters
 		return queue.Final == 1 && queue.Parked == 300
 	})
+	r.run("segment seal", 0)
+	r.Await("a log without records", func() bool {
+		return !slices.ContainsFunc(r.status().Shards[0].Map, func(s admin.Segment) bool { return s.Records > 0 })
+	})
 	r.stop()
 }
 
@@ -148,15 +153,11 @@ func TestARescueSendsDeadAndParkedRecordsOrSaysWhatIsLeft(t *testing.T) {
 		t.Error("a purge deletes the dead-letter queue")
 	}
 	const rescue = "replay --since all --include-undelivered"
-	var all int // with the delivered records of the last segment
-	_, count, _ := strings.Cut(r.run(rescue+" --dry-run", 0), "would replay")
-	if _, err := fmt.Sscan(count, &all); err != nil || all < 301 {
-		t.Errorf("a dry run would replay%s", count)
-	}
+	r.run(rescue+" --dry-run", 0, "would replay 301 records")
 	out := r.run(rescue+" --timeout 1s", 1, "the replay is incomplete")
 	resume := regexp.MustCompile(`--resume=\S+`).FindString(out)
 	r.open()
-	r.run(rescue+" "+resume, 0, "replayed ")
+	r.run(rescue+" "+resume, 0, "replayed 301 records")
 	r.wantAllInOrder()
 
 	files, _ := filepath.Glob(filepath.Join(r.data, "deadletter.first", "letters_*"))
@@ -165,7 +166,7 @@ func TestARescueSendsDeadAndParkedRecordsOrSaysWhatIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	weirtest.WriteFile(t, files[0], strings.Replace(string(content), `"n":101,`, `"n":102,`, 1))
-	r.run(rescue, 1, fmt.Sprint("replayed ", all-1), "a part of deadletter.first cannot be read")
+	r.run(rescue, 1, "replayed 300 records", "a part of deadletter.first cannot be read")
 }
 
 // A backup that was never pruned has an old segment, then a gap whose records are spilled, and then new segments.

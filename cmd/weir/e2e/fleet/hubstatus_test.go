@@ -158,3 +158,20 @@ func TestRunbookRepairsAHubWithoutAPath(t *testing.T) {
 		t.Errorf("the hub's file does not have the record once:\n%s", out)
 	}
 }
+
+func TestAnEdgeReportsOnlyTheRecordsThatWaitForItsHub(t *testing.T) {
+	f := newTestFleet(t)
+	hub := f.weir(weirtest.Binary(t), launch.HubSettings("127.0.0.1:0"))
+	f.must(os.WriteFile(f.at("app.log"), nil, 0o600))
+	edge := f.weir(weirtest.Binary(t), fmt.Sprintf("[source.file]\npaths = [%q]\n"+
+		"[[sink]]\nname = 'hub'\ntype = 'weida'\nsource = ['socket']\n[sink.weida]\nurl = %q\n"+
+		"[[sink]]\ntype = 'file'\nsource = ['file']\n", f.at("app.log"), f.url(hub)))
+	f.run(edge, "", "drain", "pause")
+	f.must(os.WriteFile(f.at("app.log"), []byte(strings.Repeat("a line\n", 5)), 0o600))
+	launchtest.Until(t, "the lines", func() bool { return f.status(edge).BacklogRecords == 5 })
+	f.run(edge, "1\n2\n3\n", "push")
+	launchtest.Until(t, "a report of three records", func() bool {
+		_, backlog := f.status(hub).Hubs[0].Totals()
+		return backlog == 3
+	})
+}
