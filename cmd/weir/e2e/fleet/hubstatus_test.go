@@ -167,11 +167,12 @@ func TestAnEdgeReportsOnlyTheRecordsThatWaitForItsHub(t *testing.T) {
 		"[[sink]]\nname = 'hub'\ntype = 'weida'\nsource = ['socket']\n[sink.weida]\nurl = %q\n"+
 		"[[sink]]\ntype = 'file'\nsource = ['file']\n", f.at("app.log"), f.url(hub)))
 	f.run(edge, "", "drain", "pause")
+	f.run(edge, "first\n", "push")
 	f.must(os.WriteFile(f.at("app.log"), []byte(strings.Repeat("a line\n", 5)), 0o600))
-	launchtest.Until(t, "the lines", func() bool { return f.status(edge).BacklogRecords == 5 })
-	f.run(edge, "1\n2\n3\n", "push")
-	launchtest.Until(t, "a report of three records", func() bool {
+	launchtest.Until(t, "the lines", func() bool { return f.status(edge).BacklogRecords == 6 })
+	f.run(edge, "second\n", "push")
+	launchtest.Until(t, "a report of two records", func() bool {
 		_, backlog := f.status(hub).Hubs[0].Totals()
-		return backlog == 3
+		return backlog == 2
 	})
 }
