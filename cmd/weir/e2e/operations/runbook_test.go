@@ -317,7 +317,8 @@ func TestRunbookProcedures(t *testing.T) {
 		"An order key is stuck", // in ../commands
 	}
 	withoutProcedure := []string{ // they diagnose, and link to other pages
-		"weir is down", "A source refuses senders", "The disk fails or is slow", "Tailed files", "Other warnings",
+		"weir is down", "weir keeps restarting", "A source refuses senders", "The disk fails or is slow", "Tailed files",
+		"Other warnings",
 	}
 	var headings []string
 	for _, m := range regexp.MustCompile(`(?m)^## (.*)`).FindAllStringSubmatch(string(text), -1) {
