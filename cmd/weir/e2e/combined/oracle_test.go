@@ -1,0 +1,276 @@
+//go:build faults && linux
+
+package combined
+
+import (
+	"path/filepath"
+	"slices"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+func spilled(state *admin.SinkState) (records int64) {
+	for _, shard := range state.Shards {
+		records += shard.SpilledRecords
+	}
+	return records
+}
+
+func hasCondition(st *admin.Status, names ...string) bool {
+	return slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return slices.Contains(names, c.Name) })
+}
+
+// checkStatus has the rules that hold at every moment.
+func (h *history) checkStatus(st *admin.Status) {
+	for _, d := range h.model.sinks() {
+		state := h.stateOf(st, d)
+		b := state.Balance
+		if b.Stored != b.Delivered+b.Waiting+b.Parked+b.Dead+b.GivenUp+b.Unknown {
+			h.fail("balance", "the balance of %s does not add up: %+v", d.name, b)
+		}
+		if b.Unknown != 0 && !h.hasMerged {
+			h.fail("balance", "%s has records in no known state: %+v", d.name, b)
+		}
+		for _, cause := range b.Causes.List() {
+			mergeExplains := cause.Name == "damaged" && h.hasMerged
+			if cause.Records > 0 && !d.causes[cause.Name] && !mergeExplains {
+				h.fail("needless loss", "%s gave up %d records as %s, with a backlog of at most %d bytes",
+					d.name, cause.Records, cause.Name, d.backlogBound)
+			}
+		}
+		if state.Refusing && !d.mayBeAtLimit("refuse") && !h.hasRefused {
+			h.fail("refusal", "%s refuses records with a backlog of at most %d bytes", d.name, d.backlogBound)
+		}
+		if state.Paused != d.paused {
+			h.fail("status", "the status shows %s as paused: %v", d.name, state.Paused)
+		}
+		count := h.count(d)
+		if b.Dead > count.bad && !h.hasMerged {
+			h.fail("needless loss", "%s has %d dead letters, but only %d records are bad", d.name, b.Dead, count.bad)
+		}
+		if d.exact && b.Delivered > count.arrived {
+			h.fail("status", "%s shows %d records as delivered, but its endpoint has %d", d.name, b.Delivered, count.arrived)
+		}
+	}
+}
+
+type counts struct {
+	sent, acked int64 // of the records that are routed to the destination
+	lacking     int64 // acked, and not there
+	arrived     int64
+	bad         int64 // in the whole history
+}
+
+func (h *history) count(d *destination) (n counts) {
+	for i, r := range h.model.records {
+		c := d.claims[i]
+		if r.bad {
+			n.bad++
+		}
+		if c.stage != absent {
+			n.arrived++
+		}
+		if !c.routed {
+			continue
+		}
+		n.sent++
+		if r.acked {
+			n.acked++
+		}
+		if r.acked && c.stage == absent {
+			n.lacking++
+		}
+	}
+	return n
+}
+
+// checkIdleBalance compares the balance of a sink that has nothing left with the producers and the endpoint.
+func (h *history) checkIdleBalance(d *destination, b admin.Balance) {
+	if !d.exact {
+		return
+	}
+	count := h.count(d)
+	if b.Stored < count.acked || b.Stored > count.sent {
+		h.fail("balance", "%s shows %d records as stored, but %d were acked and %d sent", d.name, b.Stored, count.acked, count.sent)
+	}
+	if count.lacking > b.GivenUp {
+		h.fail("loss", "%s lacks %d acked records, but has counted %d as given up", d.name, count.lacking, b.GivenUp)
+	}
+}
+
+func (h *history) wantNothingMissing(because string) {
+	for _, d := range h.model.sinks() {
+		if missing := h.model.missing(d); len(missing) > 0 {
+			h.fail("loss", "%s, but %s lacks %d acked records, such as %v", because, d.name, len(missing), missing[0])
+		}
+	}
+}
+
+// checkExitStatus judges a graceful stop.
+func (h *history) checkExitStatus(status int) {
+	switch mayFail := h.settings["fail_if_undelivered"] != ""; {
+	case status == 0 && mayFail:
+		h.wantNothingMissing("weir has exited with status 0 despite fail_if_undelivered")
+	case status == 0, status == 1 && mayFail:
+	default:
+		h.fail("exit", "weir has exited with status %d after SIGTERM", status)
+	}
+}
+
+// isIdle reports whether a sink shows no undelivered record.
+func isIdle(state *admin.SinkState) bool {
+	b := state.Balance
+	return b.Waiting+b.Parked+b.Dead == 0 && state.BacklogRecords == 0 && state.DeadLetters.Records == 0
+}
+
+func (h *history) isAllIdle(st *admin.Status) bool {
+	isBusy := func(d *destination) bool { return !isIdle(h.stateOf(st, d)) }
+	return len(st.RemovedSinks) == 0 && st.Quarantine.Unreadable == 0 && !slices.ContainsFunc(h.model.sinks(), isBusy)
+}
+
+// mustProgress reports whether the sink has no excuse for keeping its good records.
+func (h *history) mustProgress(d *destination) bool {
+	if d.fault != healthy || d.slow != nil || d.paused {
+		return false
+	}
+	// Bad records need room in the DLQ, and so does a requeue.
+	needsDisk := d.rejects || d.troubled
+	return !(d.rejects && d.isStrict()) && !(needsDisk && h.disk.isFull)
+}
+
+// awaitDue waits for every sink that must progress. One whose endpoint rejects nothing must become idle, with the
+// help of an operator who requeues its dead letters. What it has delivered then counts as confirmed.
+func (h *history) awaitDue() {
+	for _, d := range h.model.sinks() {
+		if !h.mustProgress(d) {
+			continue
+		}
+		if d.rejects {
+			h.await("the good records of "+d.name, func() bool {
+				return !slices.ContainsFunc(h.model.missing(d), func(r *record) bool { return !r.isStuck() })
+			})
+			continue
+		}
+		h.awaitIdle(d)
+	}
+}
+
+func (h *history) awaitIdle(d *destination) {
+	var st *admin.Status
+	h.await("the backlog of "+d.name, func() bool {
+		st = h.status()
+		state := h.stateOf(st, d)
+		if h.disk.isFull {
+			return state.Balance.Waiting == 0 || len(st.RemovedSinks) > 0 || state.DeadLetters.Records > 0
+		}
+		for _, removed := range st.RemovedSinks {
+			h.requeueAll(removed.Name)
+		}
+		if state.DeadLetters.Final > 0 {
+			h.requeueAll(d.name)
+		}
+		return isIdle(state) && len(st.RemovedSinks) == 0 && st.Quarantine.Unreadable == 0
+	})
+	if !isIdle(h.stateOf(st, d)) || len(st.RemovedSinks) > 0 {
+		return
+	}
+	if missing := h.model.missing(d); len(missing) > 0 {
+		h.fail("loss", "%s shows nothing left, but lacks %d acked records, such as %v", d.name, len(missing), missing[0])
+	}
+	h.checkIdleBalance(d, h.stateOf(st, d).Balance)
+	if h.disk.isFull {
+		return
+	}
+	d.advance(arrived, confirmed)
+	d.calm = true
+	d.troubled = false
+	d.backlogBound = 0
+}
+
+// deliverEverything ends all faults and pauses, and waits until every sink is idle.
+func (h *history) deliverEverything() {
+	needsRetry := false
+	for _, d := range h.model.sinks() {
+		needsRetry = needsRetry || d.troubled
+		d.repair()
+		d.paused = false
+	}
+	h.post("drain/resume")
+	if needsRetry {
+		h.reload()
+	}
+	h.awaitDue()
+	h.await("all sinks to be idle at once", func() bool {
+		if h.isAllIdle(h.status()) {
+			return true
+		}
+		h.awaitDue()
+		return false
+	})
+}
+
+// finish repairs everything, and checks that all is well.
+func (h *history) finish() {
+	h.freeDisk()
+	h.deliverEverything()
+	h.checkLossReport()
+	h.awaitFreedSpace()
+	h.send("socket", 5, mixedKeys)
+	h.weir("drain wait --strict --timeout " + patience.String())
+	h.wantNothingMissing("weir drain wait --strict has succeeded")
+	h.awaitGreen()
+	if status := h.terminate(); status != 0 {
+		h.fail("exit", "weir has exited with status %d, although everything is delivered", status)
+	}
+	h.weir("segment verify")
+	if letters, _ := filepath.Glob(filepath.Join(h.disk.realDir(), "deadletter*", "letters_*")); len(letters) > 0 {
+		h.fail("space", "everything is delivered, but these files are left: %v", letters)
+	}
+}
+
+// checkLossReport acknowledges the losses, for which a strict wait must fail until then.
+func (h *history) checkLossReport() {
+	st := h.status()
+	isReported := slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.Loss })
+	for _, d := range h.model.sinks() {
+		causes := h.stateOf(st, d).Balance.Causes
+		if causes.Expired+causes.OverLimit > 0 && !isReported {
+			h.fail("status", "%s has lost records, but no condition says so: %+v", d.name, causes)
+		}
+	}
+	if !isReported {
+		return
+	}
+	if status, _ := h.try("drain wait --strict --timeout " + patience.String()); status == 0 {
+		h.fail("exit", "weir drain wait --strict has succeeded, although a loss is reported")
+	}
+	h.weir("acknowledge")
+}
+
+// awaitFreedSpace waits until the WAL is down to the segments that each shard keeps ready.
+func (h *history) awaitFreedSpace() {
+	h.await("the space of delivered records", func() bool {
+		st := h.status()
+		for _, shard := range st.Shards {
+			if shard.Segments > 2 {
+				return false
+			}
+		}
+		return st.DeadLetters.Bytes == 0 && !st.Full
+	})
+	h.walBound = 0
+}
+
+// awaitGreen waits until no condition is left, except those that describe the recent past.
+func (h *history) awaitGreen() {
+	lingering := []string{"filling"}
+	if h.hasRefused {
+		lingering = append(lingering, "records_refused", "source_busy", "source_refusing")
+	}
+	h.await("a green status", func() bool {
+		st := h.status()
+		remains := func(c admin.Condition) bool { return !slices.Contains(lingering, c.Name) }
+		isGreen := st.Level == admin.Good || len(st.Conditions) > 0 && !slices.ContainsFunc(st.Conditions, remains)
+		return st.Ready && isGreen
+	})
+}

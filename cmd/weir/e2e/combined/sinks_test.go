@@ -1,0 +1,159 @@
+//go:build faults && linux
+
+package combined
+
+import (
+	"fmt"
+	"slices"
+)
+
+// This file has the steps of docs/guides/routing.md, "Changing the sinks".
+
+// configureFirstSinks gives the model the sinks that the plan starts with.
+func (h *history) configureFirstSinks() {
+	count := h.settings.number("site.sinks", 1)
+	for slot, d := range h.model.destinations[:count] {
+		h.nameSink(d)
+		if h.settings["site.routed"] != "" && slot > 0 {
+			d.sources = h.someSources(slot)
+		}
+	}
+	if count == 1 {
+		h.model.destinations[0].name = singleSink
+	}
+	h.noteSelections()
+}
+
+// nameSink gives a destination's sink a name that is new.
+func (h *history) nameSink(d *destination) {
+	h.names++
+	d.name = fmt.Sprintf("to%d-%d", d.slot, h.names)
+	d.used = true
+}
+
+// someSources returns the subset of the sources that has that number. The empty one stands for all.
+func (h *history) someSources(subset int) (sources []string) {
+	for i, source := range h.settings.sources() {
+		if subset>>i&1 == 1 {
+			sources = append(sources, source)
+		}
+	}
+	return sources
+}
+
+func (h *history) noteSelections() {
+	for _, d := range h.model.sinks() {
+		for _, source := range h.settings.sources() {
+			if d.selects(source) && !slices.Contains(d.selected, source) {
+				d.selected = append(d.selected, source)
+			}
+		}
+	}
+}
+
+// changeSinks ends the daemon, applies a change, moves the claims as the manual says, and starts the daemon.
+func (h *history) changeSinks(event string, variant int, change func()) {
+	h.awaitDue()
+	if variant%2 == 0 { // so that the newest records are in the WAL, wherever the others wait
+		h.send("socket", 12, mixedKeys)
+	}
+	h.status()
+	h.happen(event)
+	h.end(variant)
+	var before [destinations]destination
+	for slot, d := range h.model.destinations {
+		before[slot] = *d
+	}
+	change()
+	h.routeEverySource()
+	h.noteSelections()
+
+	slowest := 0
+	for slot, d := range h.model.destinations {
+		if before[slot].name != "" {
+			slowest = max(slowest, d.backlogBound)
+			h.handOver(&before[slot], d)
+		}
+	}
+	for _, d := range h.model.sinks() {
+		old := &before[d.slot]
+		d.exact = false
+		d.backlogBound = slowest
+		gainsSource := slices.ContainsFunc(h.settings.sources(), func(s string) bool { return d.selects(s) && !old.selects(s) })
+		if gainsSource || d.name != old.name || h.isSingleSink() {
+			d.allowRepeats()
+		}
+	}
+	h.noteLimits()
+	h.backup = nil
+	h.start()
+}
+
+func (h *history) isSingleSink() bool {
+	sinks := h.model.sinks()
+	return len(sinks) == 1 && sinks[0].name == singleSink && sinks[0].sources == nil
+}
+
+// routeEverySource gives the first sink the sources that have none, as weir demands.
+func (h *history) routeEverySource() {
+	sinks := h.model.sinks()
+	for _, source := range h.settings.sources() {
+		if !slices.ContainsFunc(sinks, func(d *destination) bool { return d.selects(source) }) {
+			sinks[0].sources = append(slices.Clone(sinks[0].sources), source)
+		}
+	}
+}
+
+// handOver moves the undelivered records of each source that a sink has lost to the sinks that select the source.
+func (h *history) handOver(old, d *destination) {
+	for i, r := range h.model.records {
+		c := &d.claims[i]
+		staysWithSink := d.selects(r.source) && d.name == old.name
+		if staysWithSink || c.stage >= confirmed {
+			continue
+		}
+		r.handedOver = r.handedOver || d.troubled || r.isStuck()
+		if d.selects(r.source) {
+			continue // a renamed sink keeps its claims, and their order
+		}
+		isOwed := c.routed && c.stage == absent && !c.mayBeLost
+		c.routed = false
+		c.mayBeLate = true
+		for _, heir := range h.model.sinks() {
+			if isOwed && heir.selects(r.source) && !heir.claims[i].routed {
+				heir.claims[i].routed = true
+				heir.claims[i].mayBeLate = true
+			}
+		}
+	}
+}
+
+func (h *history) addSink(_ *destination, variant int) {
+	slot := slices.IndexFunc(h.model.destinations[:], func(d *destination) bool { return !d.used })
+	if slot < 0 || len(h.model.sinks()) == mostSinks {
+		return
+	}
+	h.changeSinks("added sink", variant, func() {
+		d := h.model.destinations[slot]
+		h.nameSink(d)
+		if h.settings["site.routed"] != "" {
+			d.sources = h.someSources(variant)
+		}
+	})
+}
+
+func (h *history) removeSink(d *destination, variant int) {
+	if len(h.model.sinks()) > 1 {
+		h.changeSinks("removed sink", variant, func() { d.name = "" })
+	}
+}
+
+func (h *history) renameSink(d *destination, variant int) {
+	h.changeSinks("renamed sink", variant, func() { h.nameSink(d) })
+}
+
+func (h *history) reroute(d *destination, variant int) {
+	if len(h.settings.sources()) > 1 && len(h.model.sinks()) > 1 {
+		h.changeSinks("changed route", variant, func() { d.sources = h.someSources(variant) })
+	}
+}
