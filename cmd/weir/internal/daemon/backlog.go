@@ -28,6 +28,7 @@ type limits struct {
 	// not add to it; the backlogs are measured again when it is used up.
 	allowance atomic.Int64
 	measuring sync.Mutex
+	setting   sync.Mutex // calls of SetLimits must not overlap
 }
 
 // admit implements wab.Options.Admit.
@@ -61,12 +62,20 @@ func (l *limits) admit(bytes int64) bool {
 
 // applyLimits gives the log and the dead-letter queues the size limits of a reloaded configuration.
 func (l *limits) applyLimits(cfg *config.Config) {
-	_ = l.storage.wab.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(cfg)) // a configured size is never negative
+	l.setLogLimits()
 	l.storage.wab.SetRetention(l.retainer.retention(cfg))
 	for _, v := range l.sinks.deliveries {
 		v.dead.SetMaxBytes(cfg.Drain.DeadLetterBytes)
 	}
 	l.remeasure()
+}
+
+// setLogLimits gives the log the size limits of the current configuration.
+func (l *limits) setLogLimits() {
+	l.setting.Lock()
+	defer l.setting.Unlock()
+	cfg := l.settings.config()
+	_ = l.storage.wab.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(&cfg)) // a configured size is never negative
 }
 
 // minFreeBytes returns wab.Options.MinFreeBytes, in which 0 means the default.

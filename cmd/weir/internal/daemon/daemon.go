@@ -303,6 +303,9 @@ func (d *Daemon) startChores(ctx context.Context) chores {
 			wg.Go(func() { d.sinks.forward(ctx, store) })
 		}
 	}
+	if d.limits.storage.startedFull {
+		wg.Go(func() { d.limits.followFreedSpace(ctx) })
+	}
 	wg.Go(func() { d.sinks.compactLetters(ctx) })
 	wg.Go(func() { d.reporter.watch(ctx) })
 	wg.Go(func() { d.reloader.secrets.Run(ctx) })

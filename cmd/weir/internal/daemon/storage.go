@@ -32,7 +32,8 @@ type storage struct {
 	records *opening.Table // one for all sinks, because it limits the memory of their conversions
 	damage  account.Damage
 
-	fileSystem filesystem.Type
+	fileSystem  filesystem.Type
+	startedFull bool // the file system was full when the log was opened
 }
 
 // openLog returns the cursors as they were before recovery.
@@ -50,6 +51,7 @@ func (disk *storage) openLog(cfg config.Config, admit func(int64) bool) (former 
 	if disk.data, err = disk.keepOpen(userdir.OpenPrivate(cfg.WAB.Dir)); err != nil {
 		return nil, err
 	}
+	disk.startedFull = disk.isFull(cfg)
 	return former, nil
 }
 
