@@ -2,7 +2,7 @@
 
 ##@ Long runs
 .PHONY: crash faults simulate operator once fleet sinks-test receivers sources frameworks chaos cluster-chaos flakes \
-	fuzz planted
+	fuzz planted combined combined-shrink
 
 crash: ## test every crash and fault point of the log (plain, with sources, wide ones, compressed, encrypted), then CRASH_POINTS (default 100000) in random workloads
 	@for packing in $${PACKING:-plain sources wide compressed encrypted both}; do echo "== $$packing"; \
@@ -20,6 +20,15 @@ simulate: ## check the delivery policy on HISTORIES generated histories (default
 	@log=$$(mktemp); $(GO) test -count=1 -timeout 0 -v ./drain -run '^TestSimulation' \
 		-args -histories $(or $(HISTORIES),1000000) -seed $(or $(SEED),1) >$$log 2>&1; status=$$?; \
 		grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
+
+# The histories mostly wait for other processes, so more of them run than there are cores.
+COMBINED = CI=true $(GO) test -count=1 -timeout 0 -v -parallel 8 -tags faults ./cmd/weir/e2e/combined
+
+combined: ## combine settings, faults and procedures in HISTORIES generated histories (default 500), from SEED (as root)
+	$(COMBINED) -run '^TestFeaturesTogether$$' -args -histories $(or $(HISTORIES),500) -seed $(or $(SEED),1) $(ARGS)
+
+combined-shrink: ## remove steps and settings from the failing history of SEED, or of the file PLAN, while it still fails
+	$(COMBINED) -run '^TestShrink$$' -args -shrink -seed $(or $(SEED),1) -plan '$(abspath $(PLAN))' $(ARGS)
 
 operator: ## change the configuration under a backlog in HISTORIES generated histories (default 1000), from SEED
 	$(GO) test -count=1 -timeout 0 -v ./cmd/weir/e2e/operations -run '^TestOperatorHistories$$' \

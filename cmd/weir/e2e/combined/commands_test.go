@@ -4,12 +4,13 @@ package combined
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
@@ -63,7 +64,9 @@ func (h *history) discard(d *destination, _ int) {
 	}
 	d.allowLoss("discarded")
 	d.calm = false
-	h.weir("drain discard --yes --sink-name " + d.name)
+	if status, output := h.try("drain discard --yes --sink-name " + d.name); status != 0 && !h.disk.isFull {
+		h.fail("exit", "weir drain discard failed:\n%s", output)
+	}
 }
 
 // expire lowers drain.max_age until some records have expired, or the sink has done something else with them.
@@ -85,11 +88,19 @@ func (h *history) expire(d *destination, _ int) {
 	h.reload()
 }
 
-func (h *history) requeue(d *destination, _ int) {
-	if h.stateOf(h.status(), d).DeadLetters.Records > 0 {
+func (h *history) requeue(d *destination, variant int) {
+	if h.makeLetters(d, variant).DeadLetters.Records > 0 {
 		h.happen("requeue")
 		h.requeueAll(d.name)
 	}
+}
+
+// makeLetters sends bad records, unless the destination has some, and returns the state of its sink.
+func (h *history) makeLetters(d *destination, variant int) *admin.SinkState {
+	if !d.rejects {
+		h.poison(d, variant)
+	}
+	return h.stateOf(h.status(), d)
 }
 
 // requeueAll may fail for a letter that is delivered meanwhile.
@@ -101,23 +112,29 @@ func (h *history) requeueAll(sink string) {
 }
 
 // drop gives up the bad records of a sink, after it has set aside one that is in the way.
-func (h *history) drop(d *destination, _ int) {
-	state := h.stateOf(h.status(), d)
-	if state.DeadLetters.Final == 0 && inTheWay(state) == "" {
-		return
-	}
+func (h *history) drop(d *destination, variant int) {
+	state := h.makeLetters(d, variant)
 	if r := h.model.ids[inTheWay(state)]; r != nil && r.bad {
 		d.claims[r.number].mayBeLost = true
 		h.try(fmt.Sprintf("drain set-aside --sink-name %s %s", d.name, r.id)) // it may no longer be in the way
 	}
-	d.causes["dropped"] = true
-	for _, r := range h.model.records {
-		if r.bad {
+	var ids []string
+	for line := range strings.Lines(h.weir("deadletter list --json --sink-name " + d.name)) {
+		var letter struct{ ID, Payload string }
+		if json.Unmarshal([]byte(line), &letter) != nil || letter.Payload == "" {
+			continue // a remark on standard error, or a record with its origin
+		}
+		if r := h.model.identify([]byte(letter.Payload), letter.ID); r != nil && r.bad {
 			d.claims[r.number].mayBeLost = true
+			ids = append(ids, letter.ID)
 		}
 	}
+	if len(ids) == 0 {
+		return
+	}
+	d.causes["dropped"] = true
 	h.happen("drop")
-	h.weir("deadletter drop --all --yes --sink-name " + d.name)
+	h.weir(fmt.Sprintf("deadletter drop --yes --sink-name %s %s", d.name, strings.Join(ids, " ")))
 }
 
 func inTheWay(state *admin.SinkState) string {
@@ -149,21 +166,10 @@ func (h *history) erase(*destination, int) {
 	}))
 }
 
-// replay sends a sink's delivered records again, beside the daemon. They must have their bytes and ids.
+// replay sends a sink's delivered records again, beside the daemon. The endpoint checks them, but does not count them.
 func (h *history) replay(d *destination, _ int) {
-	if d.fault != healthy || d.rejects || d.slow != nil {
-		return
-	}
 	h.happen("replay")
-	h.duringReplay(func() { h.try("replay --since all --ignore-backlog --sink " + d.name) })
-	// A replay is not ordered with live records, and may send what the sink skipped before it was added.
-	if slices.ContainsFunc(h.model.sinks(), func(d *destination) bool { return !d.exact }) {
-		d.allowDisorder()
-	}
-}
-
-func (h *history) duringReplay(run func()) {
-	h.model.replaying = true
-	run()
-	h.model.replaying = false
+	config := h.path("replay.toml")
+	h.must(os.WriteFile(config, []byte(h.configText(replayRun)), 0o600))
+	h.try(fmt.Sprintf("replay --config %s --since all --ignore-backlog --sink %s", config, d.name))
 }

@@ -122,11 +122,11 @@ func sinkSettings(d *destination, endpointURL string, run int) settings {
 // singleSink is the name of a [sink], as opposed to a [[sink]].
 const singleSink = "default"
 
-func (h *history) configText() string {
+func (h *history) configText(run int) string {
 	text := daemonSettings(h.settings, h.dir, h.disk.dataDir()).toml()
 	sinks := h.model.sinks()
 	for _, d := range sinks {
-		table := sinkSettings(d, h.endpoint.URL, h.run)
+		table := sinkSettings(d, h.endpoint.URL, run)
 		if len(sinks) == 1 && d.name == singleSink && d.sources == nil {
 			delete(table, "name")
 			return text + "\n[sink]\n" + table.toml()

@@ -34,7 +34,8 @@ func in(section, keys string) (names []string) {
 
 var omittedSettings = []omission{
 	omit("another server's sink, behind the same drain; cmd/weir/e2e/destinations has a ledger for each",
-		"sink.kafka.*", "sink.nats.*", "sink.postgres.*", "sink.mysql.*", "sink.clickhouse.*", "sink.s3.*", "sink.otlp.*"),
+		"sink.kafka.*", "sink.nats.*", "sink.postgres.*", "sink.mysql.*", "sink.clickhouse.*",
+		"sink.s3.*", "sink.otlp.*"),
 	omit("a file cannot be slow for a key or reject a record", "sink.file.*"),
 	omit("only the edge of a history has this sink; cmd/weir/e2e/fleet disturbs its links", "sink.weida.*"),
 	omit("its records are no lines with an order key, and it stores them as the HTTP source does", "source.otlp.*"),
@@ -69,14 +70,14 @@ var omittedSettings = []omission{
 		indexer_ack_timeout max_record_bytes method prefix suffix payload content_type header_fields bulk_action`)...),
 	omit("it maps responses to the outcomes that the endpoint of a history gives by its status",
 		in("sink.http", "status expect_header expect_body partial retry_after_max")...),
-	omit("it manages connections, and a short timeout would make a history depend on the machine's load", in("sink.http",
+	omit("it manages connections, and a busy machine would reach a short timeout", in("sink.http",
 		"disable_http2 connect_timeout tls_timeout answer_timeout idle_timeout max_connection_age")...),
 }
 
 var omittedCommands = []omission{
 	omit("it changes no state",
 		"config check", "config show", "config reference", "health", "name list",
-"deadletter list", "deadletter show", "deadletter export",
+		"deadletter show", "deadletter export",
 		"quarantine list", "quarantine show", "quarantine salvage", "segment attest", "segment dump", "segment inspect",
 		"segment list", "version", "where"),
 	omit("a history reads the same status from the admin socket", "status"),

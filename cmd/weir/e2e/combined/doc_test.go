@@ -7,7 +7,8 @@
 //	file        job
 //	plan        the text of a plan
 //	draw        the table of settings, and the plan of a seed
-//	steps       the table of steps, which traffic, faults, commands and procedures implement
+//	steps       the table of steps, which traffic, faults, commands, sinks and procedures implement
+//	history     one run of a plan
 //	site        the daemon and its commands; config writes its settings, and disk mounts its volume
 //	endpoint    the HTTP server of the sinks, with its faults
 //	model       what each destination is owed, and the rules for a record that arrives

@@ -17,12 +17,12 @@ type option struct {
 func oneOf(values ...string) []string { return values }
 
 var daemonOptions = []option{
-	{"site.sinks", 60, oneOf("2", "2", "3")},
+	{"site.sinks", 45, oneOf("2", "2", "3")},
 	{"site.routed", 35, oneOf("true")},
 	{"site.http", 35, oneOf("true")},
 	{"site.file", 30, oneOf("true")},
-	{"site.hub", 20, oneOf("true")},
-	{"site.encrypted", 45, oneOf("true")},
+	{"site.hub", 25, oneOf("true")},
+	{"site.encrypted", 25, oneOf("true")},
 	{"site.threads", 25, oneOf("true")},
 	{"deliver_before_exit", 10, oneOf(`"100ms"`)},
 	{"fail_if_undelivered", 20, oneOf("true")},
@@ -90,7 +90,21 @@ func draw(seed uint64) plan {
 		p.drawSink(random, fmt.Sprintf("sink%d.", slot))
 	}
 	p.drawSteps(random)
+	p.enableSteps()
 	return p
+}
+
+// enableSteps adds the settings without which some of the steps would do nothing.
+func (p *plan) enableSteps() {
+	if (p.has("remove-sink") || p.has("reroute")) && p.settings["site.sinks"] == "" {
+		p.settings["site.sinks"] = "2"
+	}
+	if p.has("reroute") && len(settings(p.settings).sources()) == 1 {
+		p.settings["site.http"] = "true"
+	}
+	if p.has("rotate-key") {
+		p.settings["site.encrypted"] = "true"
+	}
 }
 
 func (p *plan) drawOptions(random *rand.Rand, prefix string, options []option) {

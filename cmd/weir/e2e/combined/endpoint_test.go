@@ -48,6 +48,9 @@ const slowLatency = 450 * time.Millisecond
 // runHeader has the number of the start or reload whose configuration made the request.
 const runHeader = "Test-Run"
 
+// replayRun is the run of a replay of delivered records.
+const replayRun = -1
+
 // The endpoint serves all destinations of a history. The model's lock guards it.
 type endpoint struct {
 	*httptest.Server
@@ -106,6 +109,12 @@ func (e *endpoint) decide(d *destination, header http.Header, body []byte) (stat
 	e.model.Lock()
 	defer e.model.Unlock()
 	run, _ := strconv.Atoi(header.Get(runHeader))
+	if run == replayRun {
+		for _, r := range e.parse(d, header, body) {
+			e.model.checkReplayed(d, r)
+		}
+		return http.StatusOK, nil
+	}
 	if run < e.firstRun {
 		return noResponse, nil
 	}

@@ -5,6 +5,7 @@ package combined
 import (
 	"slices"
 	"syscall"
+	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/internal/test/launch"
@@ -45,7 +46,6 @@ func (h *history) killUnderLoad(_ *destination, variant int) {
 	for batch := range slices.Chunk(records, size) {
 		h.charge(batch[:0]) // each is a group of its own
 	}
-	h.status()
 	h.happen("kill")
 	h.noteCrash()
 	client := weir.New(weir.Options{Path: h.path("weir.sock"), Timeout: launch.Timeout})
@@ -78,7 +78,7 @@ func (h *history) fillDisk(d *destination, variant int) {
 	h.diskMayFail = true
 	h.must(h.disk.fill())
 	h.push(d, variant)
-	h.status()
+	h.happen("full disk")
 	if variant%3 > 0 {
 		d.repair()
 		h.awaitDue()
@@ -96,7 +96,11 @@ func (h *history) freeDisk() {
 // awaitDiskRecovery waits until every shard accepts records again. A shard shows a fault until that operation has
 // succeeded, so it needs records.
 func (h *history) awaitDiskRecovery() {
+	deadline := time.Now().Add(*patience) // the arrival of those records is no progress
 	h.await("weir to accept records again", func() bool {
+		if time.Now().After(deadline) {
+			h.fail("progress", "the disk is well, but weir still shows a fault or refuses records")
+		}
 		st := h.status()
 		for _, shard := range st.Shards {
 			if len(shard.Faults) > 0 {

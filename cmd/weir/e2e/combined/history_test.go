@@ -67,7 +67,8 @@ func runPlan(p plan, binaries programs) (result outcome, err error) {
 	defer os.RemoveAll(dir)
 	h := &history{
 		programs: binaries, program: binaries.current, settings: maps.Clone(p.settings), dir: dir,
-		model: newModel(p.settings), keys: []string{strings.Repeat("5a", 32)}, began: time.Now(), activity: newActivity(),
+		model: newModel(p.settings), keys: []string{strings.Repeat("5a", 32)},
+		began: time.Now(), activity: newActivity(),
 	}
 	h.disk, err = mountDisk(dir, p.has("disk-fault"))
 	if err != nil {
@@ -140,7 +141,8 @@ func (h *history) report(withState bool) string {
 		for i := range st.Sinks {
 			state := &st.Sinks[i]
 			figures, _ := json.Marshal([]any{state.Balance, state.DeadLetters}) // cannot fail
-			text += fmt.Sprintf("sink %s: backlog %d, spilled %d, %s\n", state.Name, state.BacklogRecords, spilled(state), figures)
+			text += fmt.Sprintf("sink %s: backlog %d, spilled %d, %s\n",
+				state.Name, state.BacklogRecords, spilled(state), figures)
 		}
 	}
 	log := h.daemon.Log.String()

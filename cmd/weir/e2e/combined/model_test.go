@@ -118,9 +118,7 @@ type model struct {
 	destinations [destinations]*destination
 	// firstArrivals counts progress.
 	firstArrivals int
-	// replaying means that a replay may repeat any record.
-	replaying bool
-	violation *violation // the first that the endpoint has seen
+	violation     *violation // the first that the endpoint has seen
 }
 
 func newModel(drawn settings) *model {
@@ -223,7 +221,7 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 	}
 	c := &d.claims[r.number]
 	if c.stage != absent {
-		excused := mayBeAbandoned || m.replaying || r.handedOver || c.stage == arrived && !d.calm
+		excused := mayBeAbandoned || r.handedOver || c.stage == arrived && !d.calm
 		if !excused {
 			m.violate("duplicate", "destination %d got %v again, without a crash or a failure to explain it", d.slot, r)
 		}
@@ -232,6 +230,13 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 	c.stage = arrived
 	m.firstArrivals++
 	m.checkOrder(d, r)
+}
+
+// checkReplayed checks that a replay without --include-undelivered sends no record that still waits.
+func (m *model) checkReplayed(d *destination, r *record) {
+	if c := d.claims[r.number]; d.exact && c.stage == absent && !c.mayBeLost {
+		m.violate("replay", "destination %d got %v from a replay, although it was never delivered", d.slot, r)
+	}
 }
 
 func (m *model) checkOrder(d *destination, r *record) {

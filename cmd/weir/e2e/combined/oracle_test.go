@@ -49,7 +49,8 @@ func (h *history) checkStatus(st *admin.Status) {
 			h.fail("needless loss", "%s has %d dead letters, but only %d records are bad", d.name, b.Dead, count.bad)
 		}
 		if d.exact && b.Delivered > count.arrived {
-			h.fail("status", "%s shows %d records as delivered, but its endpoint has %d", d.name, b.Delivered, count.arrived)
+			h.fail("status", "%s shows %d records as delivered, but its endpoint has %d",
+				d.name, b.Delivered, count.arrived)
 		}
 	}
 }
@@ -91,7 +92,8 @@ func (h *history) checkIdleBalance(d *destination, b admin.Balance) {
 	}
 	count := h.count(d)
 	if b.Stored < count.acked || b.Stored > count.sent {
-		h.fail("balance", "%s shows %d records as stored, but %d were acked and %d sent", d.name, b.Stored, count.acked, count.sent)
+		h.fail("balance", "%s shows %d records as stored, but %d were acked and %d sent",
+			d.name, b.Stored, count.acked, count.sent)
 	}
 	if count.lacking > b.GivenUp {
 		h.fail("loss", "%s lacks %d acked records, but has counted %d as given up", d.name, count.lacking, b.GivenUp)
@@ -175,7 +177,8 @@ func (h *history) awaitIdle(d *destination) {
 		return
 	}
 	if missing := h.model.missing(d); len(missing) > 0 {
-		h.fail("loss", "%s shows nothing left, but lacks %d acked records, such as %v", d.name, len(missing), missing[0])
+		h.fail("loss", "%s shows nothing left, but lacks %d acked records, such as %v",
+			d.name, len(missing), missing[0])
 	}
 	h.checkIdleBalance(d, h.stateOf(st, d).Balance)
 	if h.disk.isFull {

@@ -58,13 +58,12 @@ var states = []state{
 	{"HTTP source", func(v view) bool { return v.waitsFrom("http") }},
 	{"tailed file", func(v view) bool { return v.waitsFrom("file") }},
 	{"hub", func(v view) bool { return v.waitsFrom("weida") }},
-	{"full disk", func(v view) bool { return v.h.disk.isFull && v.status.FreeBytes < segmentBytes }},
 }
 
 var events = []string{
-	"kill", "restart", "reload", "refusal", "disk fault", "discard", "expiry", "requeue", "drop", "erase", "replay",
-	"added sink", "removed sink", "renamed sink", "changed route", "key rotation", "backup", "restore", "merge",
-	"rescue", "rollback",
+	"kill", "restart", "reload", "refusal", "full disk", "disk fault", "discard", "expiry", "requeue", "drop", "erase",
+	"replay", "added sink", "removed sink", "renamed sink", "changed route", "key rotation", "backup",
+	"restore", "merge", "rescue", "rollback",
 }
 
 // neverTogether lists the pairs that cannot be active together, with the reason.
@@ -108,7 +107,7 @@ func (h *history) observe(st *admin.Status) {
 	h.notePairs()
 }
 
-// happen notes an event.
+// happen notes an event that meets the features of the last status.
 func (h *history) happen(event string) {
 	var touched [destinations][]*record
 	for _, d := range h.model.sinks() {

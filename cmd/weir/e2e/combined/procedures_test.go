@@ -94,25 +94,23 @@ func (h *history) replaceData(with string) {
 	h.must(copyTree(with, h.disk.realDir()))
 }
 
-// merge copies a backup over its original, or one machine's directory over another's. Both backlogs must arrive.
+// merge copies one directory over another, in either order. The second is that of another machine, or a backup of the
+// first, which may have run since. Both backlogs must arrive.
 func (h *history) merge(d *destination, variant int) {
 	h.happen("merge")
-	h.stop()
-	for _, d := range h.model.sinks() {
-		d.exact = false
-	}
+	h.end(variant)
 	other := h.path(fmt.Sprint("other", h.run))
+	h.must(copyTree(h.disk.realDir(), other))
+	h.must(os.RemoveAll(h.disk.realDir()))
 	if h.backup != nil {
-		other = h.backup.dir
-		h.allowMergeCosts()
-	} else {
-		h.must(copyTree(h.disk.realDir(), other))
-		h.must(os.RemoveAll(h.disk.realDir()))
-		h.allowMergeCosts()
+		h.must(copyTree(h.backup.dir, h.disk.realDir()))
+	}
+	h.allowMergeCosts()
+	if h.backup == nil || variant%4 < 2 {
 		h.start()
 		h.push(d, variant)
-		h.send("socket", 30, func(i int) (key, text string) { return "k1", strings.Repeat("m", 50*variant) })
-		h.terminate() // its exit status says nothing about the first machine's records
+		h.send("socket", 30, func(int) (key, text string) { return "k1", strings.Repeat("m", 100*variant) })
+		h.terminate() // its exit status says nothing about the first directory's records
 		h.allowMergeCosts()
 	}
 	if variant%2 == 0 {
@@ -134,6 +132,7 @@ func (h *history) allowMergeCosts() {
 	h.hasMerged = true
 	h.walBound = 2 * h.storedBound
 	for _, d := range h.model.sinks() {
+		d.exact = false
 		d.allowRepeats()
 		d.allowDisorder()
 		d.troubled = true
@@ -170,15 +169,13 @@ func (h *history) rescue(*destination, int) {
 	isComplete := true
 	for _, d := range h.model.sinks() {
 		d.repair()
-		var status int
-		var output string
-		h.duringReplay(func() { status, output = h.try("replay --since all --include-undelivered --sink " + d.name) })
+		d.allowRepeats()
+		status, output := h.try("replay --since all --include-undelivered --sink " + d.name)
 		if status != 0 && d.exact && !h.hadDiskFault {
 			h.fail("exit", "the rescue of the sink %s failed, although its endpoint is healthy:\n%s", d.name, output)
 		}
 		isComplete = isComplete && status == 0
 		d.exact = false
-		d.allowRepeats()
 	}
 	if isComplete && !hasRemovedSinks {
 		h.wantNothingMissing("the replays of a rescue have succeeded")

@@ -14,7 +14,7 @@ import (
 var (
 	shrinking = flag.Bool("shrink", false, "run TestShrink on the plan of -seed, or on -plan")
 	planFile  = flag.String("plan", "", "with -shrink, the file of a plan")
-	attempts  = flag.Int("attempts", 2, "with -shrink, how often to run each plan, for a failure that depends on timing")
+	attempts  = flag.Int("attempts", 2, "with -shrink, how often to run each plan, since timing varies")
 )
 
 // shrink removes steps, and then settings, for as long as the plan still fails.
@@ -73,7 +73,7 @@ func TestShrink(t *testing.T) {
 	t.Logf("%v\n\nwhat happened:\n%s\nthe plan, for a file in testdata:\n%v", smallest.violation, smallest.report, p)
 }
 
-// findFailure returns a run of the plan that breaks the rule, or any rule if that is empty. It returns nil if none does.
+// findFailure returns a run of the plan that breaks the rule, or nil. An empty rule stands for any.
 func findFailure(t *testing.T, p plan, weir programs, rule string) *outcome {
 	var failure atomic.Pointer[outcome]
 	var runs sync.WaitGroup

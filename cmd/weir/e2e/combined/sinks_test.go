@@ -79,7 +79,8 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 		old := &before[d.slot]
 		d.exact = false
 		d.backlogBound = slowest
-		gainsSource := slices.ContainsFunc(h.settings.sources(), func(s string) bool { return d.selects(s) && !old.selects(s) })
+		isGained := func(source string) bool { return d.selects(source) && !old.selects(source) }
+		gainsSource := slices.ContainsFunc(h.settings.sources(), isGained)
 		if gainsSource || d.name != old.name || h.isSingleSink() {
 			d.allowRepeats()
 		}

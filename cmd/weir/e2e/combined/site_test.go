@@ -77,7 +77,7 @@ func (h *history) admin() launch.Admin { return launch.Admin(h.path("admin.sock"
 func (h *history) writeConfig() {
 	h.run++
 	h.endpoint.lastRun = h.run
-	h.must(os.WriteFile(h.path("weir.toml"), []byte(h.configText()), 0o600))
+	h.must(os.WriteFile(h.path("weir.toml"), []byte(h.configText(h.run)), 0o600))
 	h.must(os.WriteFile(h.path("keys"), []byte(strings.Join(h.keys, "\n")+"\n"), 0o600))
 }
 

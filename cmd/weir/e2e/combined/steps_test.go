@@ -36,16 +36,19 @@ func stepKinds() []stepKind {
 		{name: "recover", weight: 2, do: (*history).recoverSink, onFullDisk: true, commands: oneOf("drain resume")},
 		{name: "kill", weight: 3, do: (*history).killUnderLoad, onFullDisk: true},
 		{name: "fill-disk", weight: 3, do: (*history).fillDisk},
-		{name: "disk-fault", weight: 1, do: (*history).diskFault},
+		{name: "disk-fault", weight: 2, do: (*history).diskFault},
 
 		{name: "restart", weight: 2, do: (*history).restart, onFullDisk: true},
 		{name: "reload", weight: 2, do: (*history).retune, onFullDisk: true, commands: oneOf("reload")},
 		{name: "wait", weight: 1, do: (*history).wait, onFullDisk: true},
 		{name: "seal", weight: 1, do: (*history).seal, commands: oneOf("segment seal")},
-		{name: "discard", weight: 2, do: (*history).discard, commands: oneOf("drain discard")},
+		{name: "discard", weight: 2, do: (*history).discard, onFullDisk: true, commands: oneOf("drain discard")},
 		{name: "expire", weight: 2, do: (*history).expire},
 		{name: "requeue", weight: 2, do: (*history).requeue},
-		{name: "drop", weight: 2, do: (*history).drop, commands: oneOf("drain set-aside", "deadletter drop")},
+		{
+			name: "drop", weight: 2, do: (*history).drop,
+			commands: oneOf("drain set-aside", "deadletter list", "deadletter drop"),
+		},
 		{name: "erase", weight: 2, do: (*history).erase, commands: oneOf("erase")},
 		{name: "replay", weight: 2, do: (*history).replay, commands: oneOf("replay")},
 

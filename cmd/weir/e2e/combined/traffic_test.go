@@ -214,12 +214,12 @@ func (h *history) sendFromEdge(records []*record) {
 	})
 }
 
-// push sends ordinary traffic through the socket, and through one more source if there is one.
+// push sends ordinary traffic through every source.
 func (h *history) push(_ *destination, variant int) {
 	durability := []weir.Durability{weir.Durable, weir.Buffered}[variant%2]
 	h.pushToSocket(h.newRecords("socket", 10+variant, mixedKeys), durability)
-	if others := h.settings.sources()[1:]; len(others) > 0 {
-		h.send(others[variant%len(others)], 10+variant/2, mixedKeys)
+	for _, source := range h.settings.sources()[1:] {
+		h.send(source, 5+variant/4, mixedKeys)
 	}
 }
 
@@ -254,11 +254,14 @@ func (h *history) burst(d *destination, variant int) {
 	if variant%3 == 0 {
 		count, oneIn = 2400, 4
 	}
-	if d.slow != nil { // the last burst is still there
-		h.push(d, variant)
+	isStillThere := d.slow != nil
+	if !isStillThere {
+		d.slow = make(chan struct{})
+	}
+	h.push(d, variant)
+	if isStillThere {
 		return
 	}
-	d.slow = make(chan struct{})
 	records := h.send("socket", count, func(i int) (key, text string) {
 		if i%oneIn == 0 {
 			return fmt.Sprint(i), ""

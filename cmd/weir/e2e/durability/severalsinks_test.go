@@ -15,14 +15,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
-	"github.com/weir-agent/weir/internal/test/seedtest"
-	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // sinkTable returns the [[sink]] table for an HTTP sink.
@@ -108,61 +105,6 @@ func TestSinkOutageDoesNotDelayOthers(t *testing.T) {
 	}
 	if len(here.Records()) < 500 || len(here.Records()) != len(away.Records()) {
 		t.Errorf("here has %d records and away %d", len(here.Records()), len(away.Records()))
-	}
-}
-
-// TestLedgerOfSeveralSinks kills weir at random moments while endpoints go up and down. Each
-// endpoint must end up with every acked record.
-func TestLedgerOfSeveralSinks(t *testing.T) {
-	rng := seedtest.Rand(t)
-	ends := []*endpoint{newEndpoint(t), newEndpoint(t), newEndpoint(t)}
-	config := weirtest.SinkDrain
-	for i, e := range ends {
-		config += sinkTable(fmt.Sprint("sink-", i), e.URL)
-	}
-	dir, file := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
-	t.Setenv("WEIR_WAB_SEGMENT_BYTES", "64KiB")
-	a := &weirtest.Feeder{Mix: ledger.Mix{Largest: 64 << 10, LargeOneIn: 100}}
-	rounds := testtier.Size(8, 40)
-	layouts := weirtest.NewLayouts(t, rounds)
-	for i := range rounds {
-		weirtest.WriteFile(t, file, layouts.Section(i)+config)
-		for _, e := range ends {
-			e.up.Store(rng.IntN(2) == 0)
-		}
-		p := weirtest.Start(t, dir, "--config", file)
-		ctx, cancel := context.WithCancel(t.Context())
-		var wg sync.WaitGroup
-		wg.Go(func() { a.Produce(ctx, filepath.Join(dir, "weir.sock")) })
-		if i%2 == 0 { // in the other iterations the kill may precede the first ack
-			a.Await(t, 20+rng.IntN(80))
-		}
-		<-time.NewTimer(time.Duration(rng.IntN(80_000)) * time.Microsecond).C
-		if rng.IntN(3) == 0 {
-			p.Stop()
-		} else {
-			p.Kill()
-		}
-		cancel()
-		wg.Wait()
-	}
-	for _, e := range ends {
-		e.up.Store(true)
-	}
-	p := weirtest.Start(t, dir, "--config", file)
-	weirtest.AwaitEmpty(t, dir)
-	for name, s := range sinkStates(t, dir) {
-		sh := &s.Shards[0]
-		if d := &sh.Drain; sh.FoundRecords != d.Delivered+d.DeadLettered+d.Expired {
-			t.Errorf("%s found %d records, and delivered %d", name, sh.FoundRecords, d.Delivered)
-		}
-	}
-	if code := p.Stop(); code != 0 {
-		t.Errorf("exit status %d\n%s", code, p.Log)
-	}
-	for i, e := range ends {
-		weirtest.Verify(t, &a.Sent, &e.Arrived, 10*rounds, "--data-dir", dir, "--config", file,
-			"--sink-name", fmt.Sprint("sink-", i))
 	}
 }
 

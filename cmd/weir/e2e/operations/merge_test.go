@@ -4,7 +4,6 @@ package operations
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"testing"
@@ -14,37 +13,6 @@ import (
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
-
-// useMachine runs weir once or twice on the directory of that name, and leaves any mix of delivered records, dead
-// letters and backlogs there.
-func (o *operator) useMachine(name string) {
-	o.must(os.MkdirAll(o.path(name), 0o700))
-	o.must(os.Rename(o.path(name), o.path("data")))
-	for range 1 + o.random.IntN(2) {
-		o.shards = 1 + o.random.IntN(2)
-		o.endOutages()
-		o.start()
-		o.push("socket", "bad", o.random.IntN(2), 0)
-		o.pushSegments()
-		o.run("drain wait")
-		if o.random.IntN(4) > 0 {
-			o.answer(o.anySink(), http.StatusServiceUnavailable)
-			o.pushSegments()
-		}
-		if o.random.IntN(4) == 0 {
-			o.Kill()
-		} else {
-			o.stop()
-		}
-	}
-	o.must(os.Rename(o.path("data"), o.path(name)))
-}
-
-func (o *operator) pushSegments() {
-	for range 1 + o.random.IntN(8) {
-		o.push(pick(o.random, "socket", "http"), "good", 10, 3000)
-	}
-}
 
 func (s *site) endOutages() {
 	for sink := range s.sinks {
@@ -67,38 +35,6 @@ func (s *site) wantNothingOwed() {
 	s.t.Helper()
 	if owed := s.owed(); len(owed) > 0 {
 		s.t.Fatalf("the wait ended without %d deliveries, such as %q\n%s", len(owed), owed[0], s.Log)
-	}
-}
-
-func TestHistoriesOfMergesAndRestores(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+historyCount(); seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			random := rand.New(rand.NewPCG(seed, 7))
-			sinks := pick(random, map[string][]string{"default": nil}, map[string][]string{"a": nil, "b": {"http"}})
-			o := &operator{site: newSite(t, sinks), random: random}
-			o.file = false
-			o.maxBytes = "16MiB"
-			o.retention = pick(random, "", "", "1h")
-			o.useMachine("one")
-			isCopy, bothGoOn := seed%3 > 0, seed%3 == 2
-			if isCopy {
-				weirtest.CopyPrivate(t, o.path("one"), o.path("two"))
-			}
-			if bothGoOn {
-				o.useMachine("one")
-			}
-			o.useMachine("two")
-			if seed%2 == 0 {
-				o.startMerged("one", "two")
-			} else {
-				o.startMerged("two", "one")
-			}
-			o.try("deadletter requeue --all") // it fails for a letter that is delivered meanwhile
-			o.run("drain wait")
-			o.wantNothingOwed()
-			o.repair()
-		})
 	}
 }
 
