@@ -134,6 +134,10 @@ type Sink struct {
 	RateLimits []string // the settings that limit the rate of delivery
 	Hold       string   // why the sink may not deliver yet, and how to proceed
 	SpillRoom  int64    // the disk space that a spill in progress may still take
+	// BacklogRoom is how far the backlog is from a limit at which pushes are refused, and BacklogGrowth is how many
+	// bytes it gains per second. Both are 0 without such a limit.
+	BacklogRoom   int64
+	BacklogGrowth float64
 }
 
 // judge collects the conditions of a status.

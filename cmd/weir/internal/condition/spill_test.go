@@ -42,6 +42,10 @@ func TestTheForecastCountsASpill(t *testing.T) {
 	for want, change := range map[string]func(*scene){
 		"The log will be full in about 2 h":            func(s *scene) { s.known.SpillRoom = 30 << 20 },
 		"The file system will be full in about 20 min": func(s *scene) { s.FreeBytes = 20 << 20 },
+		"The backlog of sink default will be full in about 10 min": func(s *scene) {
+			s.known.BacklogRoom = 10 << 20
+			s.known.BacklogGrowth = perMinute
+		},
 	} {
 		s := spillScene()
 		s.DiskBytes = 1 << 30

@@ -79,9 +79,11 @@ func nearlyFull(used, limit int64) bool { return limit > 0 && used >= limit/5*4 
 // until its segment is full and is recycled.
 func (j *judge) growing() bool {
 	takesMoreSpace := j.Growth > 0 || j.Growth+j.LetterGrowth > 0
-	return takesMoreSpace && slices.ContainsFunc(j.sinks(), func(s sinkJudge) bool {
-		return s.lag() >= lateAfter && s.state.Balance.ClearSeconds == 0
-	})
+	return takesMoreSpace && slices.ContainsFunc(j.sinks(), sinkJudge.fallsBehind)
+}
+
+func (s sinkJudge) fallsBehind() bool {
+	return s.lag() >= lateAfter && s.state.Balance.ClearSeconds == 0
 }
 
 // space finds out whether the space will run out.
@@ -108,7 +110,17 @@ func (j *judge) space() {
 		limit = "file system"
 		remedy = "Restore delivery, or free some space outside " + st.DataDir
 	}
-	if !j.growing() || left >= fullWarn.Seconds() {
+	if !j.growing() {
+		left = math.Inf(1)
+	}
+	for _, s := range j.sinks() {
+		if own := secondsToFill(s.BacklogRoom, s.BacklogGrowth); s.BacklogRoom > 0 && s.fallsBehind() && own < left {
+			left = own
+			limit = "backlog of sink " + s.state.Name
+			remedy = "Restore delivery, or raise sink.max_backlog_bytes and run: weir reload"
+		}
+	}
+	if left >= fullWarn.Seconds() {
 		return
 	}
 	full := max(seconds(left).Round(time.Minute), time.Minute)

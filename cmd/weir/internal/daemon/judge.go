@@ -33,6 +33,10 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quar
 		v, state := rp.sinks.deliveries[i], &st.Sinks[i]
 		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: rp.sinks.holdOf(s.Name)}
 		sink.SpillRoom = v.describeSpillRoom(state)
+		if s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 {
+			sink.BacklogRoom = s.MaxBacklogBytes - state.BacklogBytes
+			sink.BacklogGrowth = rp.trend.backlogGrowth(state, now)
+		}
 		sink.Progress = rp.progressOf(v, state, cfg.DrainOf(s).Linger, now)
 		state.Balance, sink.Losses = v.account.Balance(quarantined.skipped)
 		if !state.Balance.Estimated {

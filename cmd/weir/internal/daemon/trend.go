@@ -22,15 +22,33 @@ const (
 type trend struct {
 	history *history.History
 
-	mu      sync.Mutex
-	last    sampleTotals // guarded by mu, as is started
-	started bool
-	letters []sizeSample // of the dead-letter files within trendSpan, oldest first; guarded by mu
+	mu       sync.Mutex
+	last     sampleTotals // guarded by mu, as is started
+	started  bool
+	letters  sizeSamples            // of the dead-letter files; guarded by mu
+	backlogs map[string]sizeSamples // by sink; guarded by mu
 }
+
+// sizeSamples has the samples within trendSpan, oldest first. The history has no such series, so they begin anew at
+// each start.
+type sizeSamples []sizeSample
 
 type sizeSample struct {
 	at    time.Time
 	bytes int64
+}
+
+func (s sizeSamples) with(bytes int64, now time.Time) sizeSamples {
+	recent := slices.DeleteFunc(s, func(old sizeSample) bool { return now.Sub(old.at) > trendSpan })
+	return append(recent, sizeSample{now, bytes})
+}
+
+// growth is in bytes per second.
+func (s sizeSamples) growth(bytes int64, now time.Time) float64 {
+	if len(s) == 0 || now.Sub(s[0].at) < history.Step {
+		return 0
+	}
+	return float64(bytes-s[0].bytes) / now.Sub(s[0].at).Seconds()
 }
 
 // sampleTotals holds the counters at the time of a sample.
@@ -71,15 +89,18 @@ func (t *trend) growth(used int64, now time.Time) float64 {
 	return (float64(used) - float64(past[0].Sample[history.Used])) / now.Sub(past[0].At).Seconds()
 }
 
-// letterGrowth is like growth for the files of the dead-letter queues. The history has no such series, so it begins
-// anew at each start.
+// letterGrowth is like growth for the files of the dead-letter queues.
 func (t *trend) letterGrowth(bytes int64, now time.Time) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.letters) == 0 || now.Sub(t.letters[0].at) < history.Step {
-		return 0
-	}
-	return float64(bytes-t.letters[0].bytes) / now.Sub(t.letters[0].at).Seconds()
+	return t.letters.growth(bytes, now)
+}
+
+// backlogGrowth is like growth for the backlog of a sink.
+func (t *trend) backlogGrowth(sink *admin.SinkState, now time.Time) float64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.backlogs[sink.Name].growth(sink.BacklogBytes, now)
 }
 
 // sample adds the activity since the previous sample to the history.
@@ -97,8 +118,13 @@ func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
 	c.delivered /= uint64(len(st.Sinks)) // average over the sinks, for comparison with accepted
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.letters = slices.DeleteFunc(t.letters, func(s sizeSample) bool { return now.Sub(s.at) > trendSpan })
-	t.letters = append(t.letters, sizeSample{now, st.LetterFileBytes()})
+	t.letters = t.letters.with(st.LetterFileBytes(), now)
+	backlogs := map[string]sizeSamples{}
+	for i := range st.Sinks {
+		sink := &st.Sinks[i]
+		backlogs[sink.Name] = t.backlogs[sink.Name].with(sink.BacklogBytes, now)
+	}
+	t.backlogs = backlogs
 	s := history.Sample{
 		history.Backlog: float32(st.BacklogRecords), history.Age: float32(st.OldestAgeSeconds),
 		history.Used: float32(st.UsedBytes),
