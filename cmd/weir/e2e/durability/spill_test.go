@@ -169,6 +169,40 @@ func TestARescueSendsDeadAndParkedRecordsOrSaysWhatIsLeft(t *testing.T) {
 	r.run(rescue, 1, "replayed 300 records", "a part of deadletter.first cannot be read")
 }
 
+func TestARescueReportsTheFilesThatItsCopyLacks(t *testing.T) {
+	t.Parallel()
+	r := newSpillRig(t, t.TempDir())
+	r.spillAll(importEvents)
+	r.run("drain pause", 0)
+	for range 3 {
+		r.run("segment seal", 0)
+		r.push(r.pairs(50, 0)...)
+	}
+	r.stop()
+	const rescue = "replay --since all --include-undelivered --dry-run"
+	r.run(rescue, 0)
+
+	segments, _ := filepath.Glob(filepath.Join(r.data, "shard_00", "*.sealed"))
+	letters, _ := filepath.Glob(filepath.Join(r.data, "deadletter.first", "letters_*"))
+	lacksLetters := fmt.Sprintf("deadletter.first lacks %d records", importEvents)
+	complaints := map[string]string{letters[0]: lacksLetters, filepath.Dir(letters[0]): lacksLetters}
+	for _, segment := range segments[len(segments)-3:] {
+		number, _, _ := strings.Cut(filepath.Base(segment), "-")
+		complaints[segment] = number + " is missing, with 100 records"
+	}
+	aside := filepath.Join(t.TempDir(), "aside")
+	for file, complaint := range complaints {
+		if err := os.Rename(file, aside); err != nil {
+			t.Fatal(err)
+		}
+		r.run(rescue, 1, complaint)
+		if err := os.Rename(aside, file); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.run(rescue, 0)
+}
+
 // A backup that was never pruned has an old segment, then a gap whose records are spilled, and then new segments.
 func TestARescueKeepsTheOrderAcrossAGap(t *testing.T) {
 	t.Parallel()

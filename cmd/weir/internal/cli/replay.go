@@ -221,7 +221,7 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 		return err
 	}
 	if f.undelivered {
-		plan.Missing = append(plan.Missing, replay.Quarantined(dir)...)
+		plan.AddAbsent(isListening(adminSocket(cfg)))
 	}
 	debug.SetMemoryLimit(replayMemoryLimit + int64(plan.Letters())*replayMemoryPerLetter)
 	f.printPlan(s.err, plan, to, o)

@@ -292,22 +292,14 @@ func (s *search) searchQueue(ctx context.Context, sink string) (unread error) {
 func (s *search) findMissingLetters() error {
 	later, err := inventory.Cursors(s.Data)
 	for name, shards := range s.cursors {
-		sink, want := cmp.Or(name, config.DefaultName), queued(shards)
-		atRest := want == queued(later[name]) // a running daemon may have delivered some during the search
+		sink, want := cmp.Or(name, config.DefaultName), inventory.ExpectedLetters(shards)
+		// A running daemon may have delivered some during the search.
+		atRest := want == inventory.ExpectedLetters(later[name])
 		if atRest && s.lettersRead[sink] < want {
 			s.unreadLetters[sink] = true
 		}
 	}
 	return err
-}
-
-// queued returns how many records the cursors of a sink expect in its dead-letter queue.
-func queued(shards map[int]cursorfile.State) (n int64) {
-	for _, cursor := range shards {
-		t, _ := tally.Of(cursor)
-		n += t.Queued() - int64(t.Store.Unknown)
-	}
-	return n
 }
 
 // addAbsent adds the record of a coordinate although it cannot be read, if this log may have had it.

@@ -246,7 +246,7 @@ func (p *Plan) await(ctx context.Context, d *drain.Drain, shards []*shard, refus
 
 // collectRefused tells the shards which records are in the queue, and describes the first of them.
 func (p *Plan) collectRefused(refused *deadletter.Store) (problems []string, err error) {
-	count := 0
+	count, behind := 0, 0
 	opener := p.records.Opener()
 	var places account.Places
 	for letter, err := range refused.List() {
@@ -258,14 +258,21 @@ func (p *Plan) collectRefused(refused *deadletter.Store) (problems []string, err
 		if letter.Kind() == deadletter.Spilled { // the run ended before its turn
 			continue
 		}
+		if letter.Kind() == deadletter.Blocked {
+			behind++
+			continue
+		}
 		count++
 		if count <= maxProblems {
 			_ = opener.Restore(&letter.Record) // then it keeps the id that this log gave it
 			problems = append(problems, fmt.Sprintf("  %s: %s", letter.ID, sinks.CleanReason(letter.Reason)))
 		}
 	}
-	if count == 0 {
-		return nil, nil
+	if count > 0 {
+		problems = slices.Insert(problems, 0, "the destination rejected or failed on "+units.Count(count, "record")+":")
 	}
-	return slices.Insert(problems, 0, "the destination rejected or failed on "+units.Count(count, "record")+":"), nil
+	if behind > 0 {
+		problems = append(problems, "held back behind a record of the same order key: "+units.Count(behind, "record"))
+	}
+	return problems, nil
 }

@@ -8,17 +8,13 @@ import (
 	"io/fs"
 	"iter"
 	"slices"
-	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/account"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/quarantine"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // An undelivered record can outlast its segment in a dead-letter queue: as a failure, behind one, or spilled by a busy
@@ -32,13 +28,13 @@ type queue struct {
 
 // openQueues must follow the listing of the segments, because records move from those to the queues.
 func (p *Plan) openQueues() {
+	p.cursors, _ = inventory.Cursors(p.opts.Data) // an unreadable cursor proves nothing
 	sinks, err := inventory.Queues(p.opts.Data)
 	if err != nil {
 		p.Missing = append(p.Missing, fmt.Sprintf("the dead-letter queues were not replayed: %v", err))
 	}
 	for _, sink := range sinks {
-		isWanted := func(r config.Route) bool { return p.opts.Letters(sink, r) }
-		if !slices.ContainsFunc(p.Numbers.Used(), isWanted) {
+		if !p.wantsQueue(sink) {
 			continue
 		}
 		stored, err := inventory.OpenQueue(p.opts.Path, sink, p.opts.Codec)
@@ -48,6 +44,10 @@ func (p *Plan) openQueues() {
 			p.Missing = append(p.Missing, fmt.Sprintf("%s was not replayed: %v", config.DeadLetterDir(sink), err))
 		}
 	}
+}
+
+func (p *Plan) wantsQueue(sink string) bool {
+	return slices.ContainsFunc(p.Numbers.Used(), func(r config.Route) bool { return p.opts.Letters(sink, r) })
 }
 
 // Close releases the files of the plan.
@@ -78,6 +78,7 @@ func (p *Plan) selectLetters(ctx context.Context) {
 				p.Missing = append(p.Missing, fmt.Sprintf("a part of %s cannot be read: %v", config.DeadLetterDir(q.sink), err))
 				continue
 			}
+			p.lettersRead[q.sink]++
 			number, pos, _ := places.Of(&letter.Coordinate) // a log made it
 			if p.wantsLetter(q.sink, &letter) {
 				p.addLetter(p.shardNumbered(number), &letter, pos)
@@ -224,18 +225,4 @@ func notePassed(batch []*placedLetter) {
 	for _, letter := range batch {
 		letter.shard.passedLetters.Add(tally.Run(letter.pos, 1))
 	}
-}
-
-// Quarantined describes the undelivered records that only the daemon can read, or returns nil if there are none.
-func Quarantined(data vfs.FS) []string {
-	files, err := data.ReadDir(quarantine.Dir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return []string{fmt.Sprintf("the quarantine may hold undelivered records: %v", err)}
-	}
-	segments := slices.DeleteFunc(files, func(f vfs.Entry) bool { return !strings.HasSuffix(f.Name, ".segment") })
-	if len(segments) == 0 {
-		return nil
-	}
-	return []string{"the quarantine has undelivered records in " + units.Count(len(segments), "segment") +
-		", which a replay does not read: start weir on a copy of the directory, and see weir quarantine list"}
 }

@@ -35,6 +35,7 @@ import (
 	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -88,8 +89,10 @@ type Plan struct {
 	all      []*shard
 
 	queues         []queue
-	letterProblems []string // found during the run
-	lettersLeft    uint64   // of the present stage, in the queue of Deliver
+	cursors        map[string]map[int]cursorfile.State // from before the queues were opened
+	lettersRead    map[string]int64                    // by sink
+	letterProblems []string                            // found during the run
+	lettersLeft    uint64                              // of the present stage, in the queue of Deliver
 }
 
 // window is a range of append times in Unix nanoseconds. until is exclusive.
@@ -120,7 +123,7 @@ func NewPlan(ctx context.Context, o Options) (*Plan, error) {
 func selectRecords(ctx context.Context, o Options) (*Plan, error) {
 	o.Data = retained.FollowRenames(o.Data)
 	p := &Plan{
-		opts: o, window: allTime(),
+		opts: o, window: allTime(), lettersRead: map[string]int64{},
 		Unrouted: map[string]uint64{}, Gained: map[string]uint64{}, Unproven: map[string]uint64{},
 	}
 	if !o.Since.IsZero() {
