@@ -98,7 +98,7 @@ type File struct {
 	generation uint64
 	damaged    bool
 	hasNotes   bool
-	drafted    bool // the newest slot was written by Draft
+	unsynced   bool // the last write was a draft or has failed, so the other slot must stay intact
 	slots      [2]slotState
 }
 
@@ -247,9 +247,7 @@ func (c *File) checkName() error {
 // file back to the last Save. Drafts and the next Save all go to one slot, so the other stays intact.
 // Call it only if the last Save has succeeded.
 func (c *File) Draft(st State) error {
-	err := c.writeSlot(st)
-	c.drafted = true
-	return err
+	return c.writeSlot(st)
 }
 
 func (c *File) saveSlot(st State) error {
@@ -261,16 +259,17 @@ func (c *File) saveSlot(st State) error {
 	if err := c.file.SyncData(); err != nil {
 		return fmt.Errorf("wab: sync cursor: %w", err)
 	}
-	c.drafted = false
+	c.unsynced = false
 	c.slots[c.generation%2] = slotState{true, st.Highest}
 	return nil
 }
 
 func (c *File) writeSlot(st State) error {
 	c.generation++
-	if c.drafted {
-		c.generation++ // the same slot, but a note that belongs to the draft must not match
+	if c.unsynced {
+		c.generation++ // the same slot, but the note of the last write must not match
 	}
+	c.unsynced = true
 	which := c.generation % 2
 	c.slots[which] = slotState{} // until it is synced
 	slot := c.appendSlot(make([]byte, 0, fixedBytes+MaxMarks*markBytes+4), st)
