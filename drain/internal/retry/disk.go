@@ -27,6 +27,7 @@ type disk struct {
 	changes       letterChanges
 	failures      int // of writes, in a row
 	writeAt       time.Time
+	wroteAtStop   bool // a write has begun since the stop was asked for
 }
 
 // letterChanges is what has yet to be written.

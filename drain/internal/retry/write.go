@@ -40,6 +40,9 @@ func (d *disk) finish(e *entry, now time.Time) {
 
 // writeIsDueAt returns when to write the changes.
 func (d *disk) writeIsDueAt() time.Time {
+	if d.loop.Stopping() && !d.wroteAtStop { // the disk may work again, and the stop does not wait for a backoff
+		return time.Time{}
+	}
 	if len(d.changes.refused)+len(d.changes.toRequeue) > 0 || d.loop.Stopping() {
 		return d.writeAt
 	}
@@ -51,6 +54,7 @@ func (d *disk) write() {
 	c, store := d.changes, d.store                 // later changes are only appended
 	ctx := context.WithoutCancel(d.loop.Context()) // a call that a stop cuts off may have delivered some letters
 	d.changes.removeAt = time.Time{}
+	d.wroteAtStop = d.loop.Stopping()
 	d.job(func() error {
 		if err := store.Refused(ctx, c.refused...); err != nil {
 			return err
