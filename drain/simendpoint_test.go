@@ -52,6 +52,8 @@ type simRecord struct {
 	touched     time.Time // when a request with it last ended; zero while one is in flight
 	sent        int       // requests with it
 	dropped     time.Time // when the operator dropped its letter
+	vanished    bool      // it has expired or was discarded, and no crash has brought it back
+	givenUp     bool      // it has vanished at some time
 	excused     int       // duplicates that kills and canceled requests explain
 }
 

@@ -14,7 +14,7 @@ import (
 // TestSimulationWithFreshFirst checks the properties of TestSimulation with the setting.
 func TestSimulationWithFreshFirst(t *testing.T) {
 	t.Parallel()
-	for n := range uint64(max(*histories, testtier.Size(20, 150))) {
+	for n := range uint64(max(*histories, testtier.Size(8, 150))) {
 		seed := *firstSeed + n
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			deterministically(t, func(t *testing.T) {

@@ -110,6 +110,9 @@ func (s *sim) checkKeyOrder(mayResendBad bool) {
 				for _, skipped := range byKey[key][min(next[key], at):at] {
 					earlier := s.e.records[skipped]
 					wasDropped := !earlier.dropped.IsZero() && !earlier.dropped.After(q.at)
+					if earlier.givenUp {
+						continue
+					}
 					if earlier.bad == nil || s.opts.NeverOvertake && !wasDropped {
 						s.fail("key order", "at %s, record %d arrived before %d", q.at.UTC().Format("15:04:05.000"), n, skipped)
 					}

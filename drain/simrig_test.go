@@ -45,6 +45,8 @@ type sim struct {
 	snapshots []drain.Stats // after each wait of such a run
 
 	logDisk, deadDisk *vfstest.Disk
+	logFaults         *vfstest.Injector // of logDisk, until the next open
+	deadFaults        *vfstest.Injector // of deadDisk, likewise
 	log               *wab.Log
 	group             *fanout.Group
 	views             []drain.Shard
@@ -118,18 +120,21 @@ func (s *sim) must(err error) {
 
 func (s *sim) open() {
 	var err error
+	s.logFaults = vfstest.NewInjector(s.logDisk)
+	s.deadFaults = vfstest.NewInjector(s.deadDisk)
 	s.log, err = wab.Open("", wab.Options{
-		FS: s.logDisk, Shards: s.shards, SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1, Sources: s.routed,
+		FS: s.logFaults, Shards: s.shards, SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1, Sources: s.routed,
+		MaxBytes: vfstest.DiskBytes / 2, // the default would shrink at a start on a full disk
 	})
 	s.must(err)
-	s.dead, err = deadletter.Open(s.deadDisk, deadletter.Options{MaxBytes: s.storeBytes})
+	s.dead, err = deadletter.Open(s.deadFaults, deadletter.Options{MaxBytes: s.storeBytes})
 	s.must(err)
 	s.views = nil
 	for _, shard := range s.log.Shards() {
 		s.views = append(s.views, shard)
 	}
 	if s.routed {
-		s.group = fanout.Open(fanout.Options{FS: s.logDisk, Log: s.log, Names: []string{"a"}})
+		s.group = fanout.Open(fanout.Options{FS: s.logFaults, Log: s.log, Names: []string{"a"}})
 		for i, c := range s.group.Consumers("a") {
 			s.views[i] = c
 		}
@@ -206,6 +211,15 @@ const saveTime = time.Second
 
 // kill ends the process at once, with the power if cut is set, and starts weir again.
 func (s *sim) kill(cut *vfstest.Choice) {
+	s.crash(cut)
+	s.close()
+	s.open()
+	s.checkSafe()
+	s.start()
+}
+
+// crash is the first half of kill.
+func (s *sim) crash(cut *vfstest.Choice) {
 	logDisk, deadDisk := s.logDisk, s.deadDisk
 	s.locked(func() {
 		s.e.stopping = true
@@ -222,10 +236,6 @@ func (s *sim) kill(cut *vfstest.Choice) {
 		close(s.sink.killed) // last, or the drain could park records for the failures that this causes
 	})
 	s.halt()
-	s.close()
-	s.open()
-	s.checkSafe()
-	s.start()
 }
 
 // push appends a record for each element of bad: a good one for nil.
@@ -274,8 +284,13 @@ func (s *sim) inLog() (pending []int) {
 		at, _ := view.Cursor()
 		finished := view.(interface{ Finished() []wab.Range }).Finished()
 		for n, p := range s.positions {
-			if s.e.records[n].shard == shard && !p.Before(at) &&
-				!slices.ContainsFunc(finished, func(r wab.Range) bool { return !p.Before(r.From) && p.Before(r.To) }) {
+			if s.e.records[n].shard != shard || p.Before(at) {
+				continue
+			}
+			for len(finished) > 0 && !p.Before(finished[0].To) { // both ascend
+				finished = finished[1:]
+			}
+			if len(finished) == 0 || p.Before(finished[0].From) {
 				pending = append(pending, n)
 			}
 		}
@@ -300,11 +315,11 @@ func (s *sim) everParked() int {
 	return n
 }
 
-// missing returns the good records that the endpoint does not have.
+// missing returns the good records that the endpoint does not have, except those that were given up.
 func (s *sim) missing() (numbers []int) {
 	s.locked(func() {
 		for n, r := range s.e.records {
-			if r.bad == nil && r.accepted == 0 {
+			if r.bad == nil && r.accepted == 0 && !r.vanished {
 				numbers = append(numbers, n)
 			}
 		}

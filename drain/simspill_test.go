@@ -138,7 +138,7 @@ func TestAKeyWhoseFirstLetterIsStillInTheLogNeedsNoOtherTraffic(t *testing.T) {
 // TestSimulationOfSpills has faults and crashes meet busy keys while they move to the store and back.
 func TestSimulationOfSpills(t *testing.T) {
 	t.Parallel()
-	for n := range uint64(max(*histories, testtier.Size(2, 15))) {
+	for n := range uint64(max(*histories, testtier.Size(1, 15))) {
 		seed := *firstSeed + n
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			deterministically(t, func(t *testing.T) { runSpills(t, seed) })

@@ -4,11 +4,13 @@ import (
 	"crypto/sha256"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,6 +49,7 @@ func tracedHistories() (all []tracedHistory) {
 	add("plain", 100, checked(false))
 	add("keyed", 80, checked(true))
 	add("operated", 40, runOperated)
+	add("fresh", 20, runFresh)
 	return all
 }
 
@@ -103,6 +106,9 @@ func (h tracedHistory) row(t *testing.T) string {
 				w.RequestRecords, w.InFlight, w.InFlightRecords, clock(w.Oldest), clock(w.NextAttempt), w.FinishedEarlier,
 				w.Delivered, w.Retried, w.DeadLettered, w.Parked, w.Final, w.Expired, w.Discarded, w.Skipped, w.Batches,
 				w.Attempts, w.Failures, w.Latency.Sum)
+			if w.Fresh.Active {
+				fmt.Fprintln(&trace, "fresh", clock(w.Fresh.Oldest))
+			}
 		}
 	}
 	if *printTraces {
@@ -113,6 +119,37 @@ func (h tracedHistory) row(t *testing.T) string {
 
 func clock(at time.Time) string { return at.UTC().Format("2 15:04:05.000000000") }
 
+// runFresh sends new records ahead of a backlog, while the capacity changes and weir restarts.
+func runFresh(t *testing.T, seed uint64) *sim {
+	r := rand.New(rand.NewPCG(seed, 11))
+	var hubAsksForOrder atomic.Bool
+	bottleneck := bottlenecks()[pick(r, slices.Sorted(maps.Keys(bottlenecks()))...)]
+	s := afterOutage(t, 10*capacity, bottleneck, func(c *simConfig, e *simEndpoint) {
+		c.routed = r.IntN(3) == 0
+		c.wrap = func(s *simSink) sinks.Sink { return askingHubSink{s, &hubAsksForOrder} }
+		if r.IntN(3) == 0 {
+			e.tenants, e.run, e.series = 2, 1, true
+		}
+	})
+	for range 4 {
+		s.trickle(pick(r, capacity/3, 2*capacity), 2*time.Second)
+		switch r.IntN(5) {
+		case 0:
+			s.kill(nil)
+		case 1:
+			s.restartCleanly()
+		case 2:
+			s.push(0, "small", pick(r, &sim400, &sim500))
+		case 3:
+			hubAsksForOrder.Store(!hubAsksForOrder.Load())
+		}
+	}
+	if !slices.ContainsFunc(s.snapshots, func(st drain.Stats) bool { return st.Shards[0].Fresh.Active }) {
+		t.Error("no new record went first")
+	}
+	return s
+}
+
 // hubSink gives the records three senders.
 type hubSink struct{ *simSink }
 
@@ -122,8 +159,8 @@ func (s hubSink) Abilities() sinks.Abilities {
 	return a
 }
 
-// runOperated draws what the checked histories leave out, because their properties would not hold: expiry, rate
-// limits, a hub's senders, and the operator's commands.
+// runOperated draws what a history leaves out, because its properties would not hold: expiry, rate limits, a hub's
+// senders, and the operator's commands.
 func runOperated(t *testing.T, seed uint64) *sim {
 	r := rand.New(rand.NewPCG(seed, 6))
 	c := simConfig{concurrency: pick(r, 0, 0, 8), shards: 1, storeBytes: pick[int64](r, 0, 0, 8<<10)}
