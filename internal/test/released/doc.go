@@ -24,6 +24,7 @@
 //	forwarded  a hub with a backlog of forwarded records, its known ranges or digests, and routes of version 2
 //	spilled    a busy order key: most of its queue is in deadletter/, whose segments are gone, and the rest in the log
 //	ranged     a cursor with a finished range, which fresh_first has delivered ahead of the backlog
+//	restarted  a lineage of 42 runs: those of confirmed segments, and one whose segment was found unsealed
 //	verified   a stored request whose signature the source has verified, with the id of its event
 //	subscribed the filter that an MQTT connector has subscribed to; internal/connectors tests it
 //	history    two samples of the live page's charts

@@ -443,6 +443,23 @@ def ranged(w: Work) -> None:
     w.finish([body for body in records if encode(body) not in delivered])
 
 
+def restarted(w: Work) -> None:
+    w.configure(config())
+    for n in range(40):
+        p = w.weir()
+        w.push([b"delivered %d" % n])
+        w.run("weir drain wait")
+        stop(p)
+    w.endpoint.status = down
+    records = []
+    for how in (signal.SIGKILL, signal.SIGTERM):
+        p = w.weir()
+        records += w.push([b"before signal %d" % how])
+        stop(p, how)
+    shutil.rmtree(w.dir / "data/progress")  # a file for each push; other kinds cover the format
+    w.finish(records)
+
+
 def verified(w: Work) -> None:
     w.env["SECRET"] = SECRET
     secret = 'signing_secret_env = "SECRET"\n'
@@ -570,7 +587,7 @@ def connected(w: Work) -> None:
 def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
-    later = (balanced, retained, forwarded, spilled, ranged, verified, subscribed, connected)
+    later = (balanced, retained, forwarded, spilled, ranged, restarted, verified, subscribed, connected)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
