@@ -63,7 +63,6 @@ func (h *history) discard(d *destination, _ int) {
 		h.happen("discard")
 	}
 	d.allowLoss("discarded")
-	d.calm = false
 	if status, output := h.try("drain discard --yes --sink-name " + d.name); status != 0 && !h.disk.isFull {
 		h.fail("exit", "weir drain discard failed:\n%s", output)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
@@ -24,6 +25,12 @@ func (h *history) outage(d *destination, variant int) {
 		balance := h.stateOf(h.status(), d).Balance
 		return d.failures >= enough || balance.Waiting == 0 || balance.Dead > 0
 	})
+	if d.fault < flaky && d.failures >= enough {
+		h.await("the status to show the outage of "+d.name, func() bool {
+			st := h.status()
+			return st.Answers.Delivered.Level != admin.Good || h.stateOf(st, d).Balance.Waiting == 0
+		})
+	}
 }
 
 // recoverSink ends all trouble of one destination. A reload, which retries at once, is optional.
@@ -94,23 +101,32 @@ func (h *history) freeDisk() {
 }
 
 // awaitDiskRecovery waits until every shard accepts records again. A shard shows a fault until that operation has
-// succeeded, so it needs records.
+// succeeded, so it needs records. If a limit keeps those out, the recovery is left to the end of the history.
 func (h *history) awaitDiskRecovery() {
 	deadline := time.Now().Add(*patience) // the arrival of those records is no progress
+	isAtLimit := false
 	h.await("weir to accept records again", func() bool {
 		if time.Now().After(deadline) {
 			h.fail("progress", "the disk is well, but weir still shows a fault or refuses records")
 		}
 		st := h.status()
+		isAtLimit = hasCondition(st, "backlog_full") || hasCondition(st, "log_full", "nearly_full") && h.walMayBeFull()
+		if isAtLimit {
+			return true
+		}
 		for _, shard := range st.Shards {
-			if len(shard.Faults) > 0 {
+			if slices.ContainsFunc(shard.Faults, stopsAppends) {
 				h.send("socket", 1, mixedKeys)
 				return false
 			}
 		}
-		return !st.LowSpace && !hasCondition(st, "disk_full", "cannot_append") && (!st.Full || h.walMayBeFull())
+		return !st.LowSpace && !st.Full && !hasCondition(st, "disk_full", "cannot_append")
 	})
-	h.diskMayFail = false
+	h.diskMayFail = isAtLimit
+}
+
+func stopsAppends(f admin.Fault) bool {
+	return slices.Contains(oneOf("write", "sync", "prepare"), f.Step)
 }
 
 // diskFault makes a few operations on any files fail, while records are stored and delivered.

@@ -59,7 +59,7 @@ type claim struct {
 	// routed means that the destination must get the record if it is acked. Others may come too, as to a new sink.
 	routed    bool
 	mayBeLost bool // an operator or a limit may have given it up
-	mayBeLate bool // its order is not promised
+	unordered bool // its order is not promised
 }
 
 type orderGroup struct {
@@ -144,7 +144,7 @@ func (m *model) add(source, key, text string, shard int) *record {
 	m.records = append(m.records, r)
 	for _, d := range m.destinations {
 		routed := d.selects(source)
-		d.claims = append(d.claims, claim{routed: routed, mayBeLate: !routed})
+		d.claims = append(d.claims, claim{routed: routed, unordered: !routed})
 	}
 	return r
 }
@@ -159,8 +159,10 @@ func (m *model) missing(d *destination) (records []*record) {
 	return records
 }
 
-// allowLoss notes that the sink has a reason to give up the records that it has not delivered.
+// allowLoss notes that the sink has a reason to give up the records that it has not delivered. To do so,
+// it cancels the requests in flight, and may then repeat the records that it keeps.
 func (d *destination) allowLoss(cause string) {
+	d.calm = false
 	d.causes[cause] = true
 	for i := range d.claims {
 		if d.claims[i].stage == absent {
@@ -221,7 +223,7 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 	}
 	c := &d.claims[r.number]
 	if c.stage != absent {
-		excused := mayBeAbandoned || r.handedOver || c.stage == arrived && !d.calm
+		excused := mayBeAbandoned || c.mayBeLost || r.handedOver || c.stage == arrived && !d.calm
 		if !excused {
 			m.violate("duplicate", "destination %d got %v again, without a crash or a failure to explain it", d.slot, r)
 		}
@@ -240,16 +242,16 @@ func (m *model) checkReplayed(d *destination, r *record) {
 }
 
 func (m *model) checkOrder(d *destination, r *record) {
-	if !d.isKeyed() && !d.neverOvertakes() {
+	c := d.claims[r.number]
+	if c.unordered || !d.isKeyed() && !d.neverOvertakes() {
 		return
 	}
 	group := orderGroup{r.key, r.shard}
 	if d.isStrict() {
 		group.key = ""
 	}
-	c := d.claims[r.number]
 	mayBeSkipped := r.bad && !d.neverOvertakes()
-	isPromised := r.acked && !c.mayBeLost && !c.mayBeLate && !mayBeSkipped
+	isPromised := r.acked && !c.mayBeLost && !mayBeSkipped
 	if newest := d.newest[group]; newest > r.number && isPromised {
 		m.violate("order", "destination %d got %v after %v", d.slot, r, m.records[newest])
 	}
@@ -259,6 +261,6 @@ func (m *model) checkOrder(d *destination, r *record) {
 // allowDisorder gives up the order of the records that exist so far.
 func (d *destination) allowDisorder() {
 	for i := range d.claims {
-		d.claims[i].mayBeLate = true
+		d.claims[i].unordered = true
 	}
 }

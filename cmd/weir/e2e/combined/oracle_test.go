@@ -218,6 +218,9 @@ func (h *history) finish() {
 	h.deliverEverything()
 	h.checkLossReport()
 	h.awaitFreedSpace()
+	if h.diskMayFail {
+		h.awaitDiskRecovery()
+	}
 	h.send("socket", 5, mixedKeys)
 	h.weir("drain wait --strict --timeout " + patience.String())
 	h.wantNothingMissing("weir drain wait --strict has succeeded")

@@ -114,16 +114,22 @@ func (h *history) handOver(old, d *destination) {
 			continue
 		}
 		r.handedOver = r.handedOver || d.troubled || r.isStuck()
+		for _, heir := range h.model.sinks() {
+			// A requeued letter can arrive ahead of the backlog that another sink has in the WAL.
+			if r.handedOver && heir != d {
+				heir.claims[i].unordered = true
+			}
+		}
 		if d.selects(r.source) {
 			continue // a renamed sink keeps its claims, and their order
 		}
 		isOwed := c.routed && c.stage == absent && !c.mayBeLost
 		c.routed = false
-		c.mayBeLate = true
+		c.unordered = true
 		for _, heir := range h.model.sinks() {
 			if isOwed && heir.selects(r.source) && !heir.claims[i].routed {
 				heir.claims[i].routed = true
-				heir.claims[i].mayBeLate = true
+				heir.claims[i].unordered = true
 			}
 		}
 	}
