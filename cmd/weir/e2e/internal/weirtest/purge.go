@@ -32,6 +32,7 @@ func PurgeKeeps(t *testing.T, dataDir string) bool {
 	const stubs = "getent() { return 1; }; userdel() { :; }; systemctl() { :; }\n"
 	purge := exec.Command("sh", "-c", stubs+body, "postrm", "purge")
 	purge.Dir = root
+	purge.Env = []string{"PATH=/usr/bin:/bin"} // dpkg gives the script the essential tools, whatever the user has
 	if out, err := purge.CombinedOutput(); err != nil {
 		t.Fatalf("purge: %v: %s", err, out)
 	}
