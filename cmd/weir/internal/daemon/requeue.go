@@ -47,7 +47,8 @@ func (v *delivery) requeueSome(ctx context.Context, letters []deadletter.Letter)
 	st := v.dead.Stats()
 	var ids []record.ID
 	for i := range letters {
-		if st.Bytes += int64(len(letters[i].Payload)) + letterOverhead; i > 0 && st.Bytes > st.MaxBytes {
+		st.Bytes += int64(len(letters[i].Payload)) + letterOverhead
+		if i > 0 && st.Bytes > st.MaxBytes {
 			break
 		}
 		letters[i] = letters[i].As(deadletter.Requeued)

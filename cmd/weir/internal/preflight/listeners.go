@@ -105,7 +105,8 @@ func (l *listeners) conflict(next listener) *obstacle {
 // a listener on one address have the same port.
 func isWildcard(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return runtime.GOOS == "linux" && (host == "" || err == nil && ip.IsUnspecified())
+	isUnspecified := err == nil && ip.IsUnspecified()
+	return runtime.GOOS == "linux" && (host == "" || isUnspecified)
 }
 
 // notLocal returns an obstacle if host is an IP address of another machine. It looks up no name.
