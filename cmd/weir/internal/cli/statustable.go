@@ -55,7 +55,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
 	if n := st.LetterFileBytes(); n > 0 {
-		fmt.Fprintf(w, "; dead-letter files %s", humanSize(n))
+		fmt.Fprintf(w, "\n\tdead-letter files %s", humanSize(n))
 	}
 	fmt.Fprintln(w)
 	printFileSystem(w, st.FileSystem)
