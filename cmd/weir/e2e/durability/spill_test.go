@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/units"
 )
 
 func TestTheFiguresOfASpillAreTrue(t *testing.T) {
@@ -34,7 +35,7 @@ func TestTheFiguresOfASpillAreTrue(t *testing.T) {
 	if st := r.status(); st.DeadLetters.FileBytes != onDisk {
 		t.Errorf("the dead-letter files take %d bytes, and the status says %d", onDisk, st.DeadLetters.FileBytes)
 	}
-	r.run("status", 0, "  dead-letter files ", fmt.Sprintf("spilled %d records", waiting))
+	r.run("status", 0, "dead-letter files "+units.RoundSize(onDisk), fmt.Sprintf("spilled %d records", waiting))
 	r.run("erase", 2, fmt.Sprintf("That is %d records, and %d more once they are delivered", delivered, waiting))
 	r.run("drain discard", 2, fmt.Sprintf("backlog of %d records", waiting))
 	r.run("replay --since all --dry-run", 0, fmt.Sprintf("would replay %d records", delivered),

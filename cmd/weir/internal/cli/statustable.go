@@ -54,7 +54,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		seconds(st.Producers.AckP99Seconds), units.Count(acked, "record"))
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
-	if n := st.LetterFileBytes(); n > 0 {
+	if n := st.LetterFileBytes(); n >= notableLetterFiles {
 		fmt.Fprintf(w, "\n\tdead-letter files %s", humanSize(n))
 	}
 	fmt.Fprintln(w)
@@ -196,3 +196,6 @@ func printShards(out io.Writer, st admin.Status, now time.Time) error {
 	}
 	return nil
 }
+
+// notableLetterFiles is the size from which the dead-letter files get a line of the screen.
+const notableLetterFiles = 1 << 20
