@@ -6,7 +6,6 @@ import (
 	"archive/tar"
 	"bytes"
 	"cmp"
-	"encoding/base64"
 	"fmt"
 	"io"
 	"maps"
@@ -147,8 +146,7 @@ func documentedSink(title, kind string, section map[string]any) pairSink {
 			section["token_file"] = sinktest.File(t, "secret")
 		}
 		if section["signing_secret_file"] != nil {
-			secret := "whsec_" + base64.StdEncoding.EncodeToString([]byte(signingKey))
-			section["signing_secret_file"] = sinktest.File(t, secret)
+			section["signing_secret_file"] = sinktest.File(t, signingSecret)
 		}
 		if !sinkURL.MatchString(fmt.Sprint(section["url"])) {
 			t.Fatalf("cannot redirect %v to the test's server", section["url"])

@@ -96,6 +96,8 @@ func (r *recorder) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 // signingKey is that of every sink that signs its requests.
 const signingKey = "the key of the differential test"
 
+var signingSecret = "whsec_" + base64.StdEncoding.EncodeToString([]byte(signingKey))
+
 // maskValidSignature hides what depends on the time of the attempt. A wrong signature stays, and is a difference.
 func maskValidSignature(header http.Header, body string) {
 	mac := hmac.New(sha256.New, []byte(signingKey))
@@ -103,6 +105,13 @@ func maskValidSignature(header http.Header, body string) {
 	if header.Get("Webhook-Signature") == "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)) {
 		header.Set("Webhook-Signature", "valid")
 		header.Set("Webhook-Timestamp", "*")
+	}
+
+	signedAt, signature, _ := strings.Cut(strings.TrimPrefix(header.Get("Stripe-Signature"), "t="), ",v1=")
+	mac = hmac.New(sha256.New, []byte(signingSecret)) // Stripe's key is the text of the secret
+	fmt.Fprintf(mac, "%s.%s", signedAt, body)
+	if signature == fmt.Sprintf("%x", mac.Sum(nil)) {
+		header.Set("Stripe-Signature", "valid")
 	}
 }
 
