@@ -47,7 +47,7 @@ var owners = []owner{
 	},
 	{
 		names:   []string{"wab.Stats.BacklogRecords", "wab.Stats.BacklogBytes"},
-		allowed: []string{"drain", "drain/fanout", accountPackage},
+		allowed: []string{"drain", accountPackage},
 		instead: "account.Undelivered",
 	},
 	{
