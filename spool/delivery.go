@@ -17,6 +17,11 @@ import (
 	"github.com/weir-agent/weir/wab/quarantine"
 )
 
+// busyLinger is how long the records for a sink that takes them one by one may wait while other pushes are under way.
+// A larger batch saves that sink no request. But a drain that wakes after every sync competes for the CPU with the
+// callers that this sync has released, and so delays their next one.
+const busyLinger = 2 * time.Millisecond
+
 // delivery is the running drain, and the background work that goes with it.
 type delivery struct {
 	disk  *storage
@@ -66,12 +71,19 @@ func (d *delivery) drainOptions(o Options) drain.Options {
 		return account.RoomOnDisk(kind, wab.Defaults(), []*account.Account{d.disk.account}), "the free disk space"
 	}
 	if d.sink.able.OneByOne {
-		opts.Linger = -1 // a larger batch would save no request
+		opts.Linger = busyLinger
 	}
 	if o.Concurrency == 1 {
 		opts.MaxInFlight = 1 // which keeps the order
 	}
 	return opts
+}
+
+// pushesEnded is called whenever no push is under way any more.
+func (d *delivery) pushesEnded() {
+	if d.sink.able.OneByOne {
+		d.drain.EndLinger()
+	}
 }
 
 func (d *delivery) stop() error {

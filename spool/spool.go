@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
@@ -76,6 +77,7 @@ type Queue struct {
 	storage  *storage
 	delivery *delivery
 	writer   *writer
+	pushing  atomic.Int64 // the calls of Push that are under way
 
 	closed   chan struct{} // closed once no more records are delivered
 	closing  sync.Once
@@ -126,7 +128,11 @@ func (q *Queue) Push(ctx context.Context, payloads ...[]byte) error {
 	if len(payloads) == 0 {
 		return nil
 	}
+	q.pushing.Add(1)
 	err := q.writer.append(ctx, payloads)
+	if q.pushing.Add(-1) == 0 {
+		q.delivery.pushesEnded()
+	}
 	switch {
 	case err == nil, errors.Is(err, ctx.Err()):
 		return err

@@ -83,6 +83,53 @@ func TestARecordDoesNotLinger(t *testing.T) {
 	})
 }
 
+func TestConcurrentPushesDoNotLingerAfterTheLast(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		to := &receiver{}
+		q, _ := open(t, dir, to, spool.Options{})
+		all := numbered(16)
+		var pushes sync.WaitGroup
+		for _, payload := range all {
+			pushes.Go(func() {
+				if err := q.Push(t.Context(), []byte(payload)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		pushes.Wait()
+		time.Sleep(time.Millisecond)
+		to.wantOnce(t, all)
+		must(t, q.Close())
+	})
+}
+
+// batchSizes is a sink that gains from large batches.
+type batchSizes chan int
+
+func (s batchSizes) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome {
+	s <- len(b.Records)
+	return sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Delivered})
+}
+
+func (batchSizes) Close() error { return nil }
+
+func TestABatchFillsBetweenPushes(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		all := numbered(5)
+		sizes := make(batchSizes, len(all))
+		q, err := spool.Open(dir, sizes, spool.Options{})
+		must(t, err)
+		for _, payload := range all {
+			push(t, q, payload)
+			time.Sleep(10 * time.Millisecond)
+		}
+		if first := <-sizes; first != len(all) {
+			t.Errorf("the first batch has %d records, want all %d", first, len(all))
+		}
+		must(t, q.Close())
+	})
+}
+
 func TestAKeyKeepsItsOrderThroughFailuresAndRestarts(t *testing.T) {
 	inBubble(t, func(t *testing.T, dir string) {
 		var calls atomic.Int64
