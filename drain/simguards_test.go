@@ -55,6 +55,27 @@ func TestAStuckKeyThatWasPassedBeforeARestartLeavesTheLog(t *testing.T) {
 	})
 }
 
+// The census sends the first record of each quiet key ahead, and one of them was delivered before the restart.
+func TestACensusResendsNothingThatIsAcknowledged(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		const imported, busyKeys = 4000, 40
+		const delivered, waiting = imported, imported + 1
+		s := startTenants(t, 1, simConfig{concurrency: 1024}, &simEndpoint{server: &simServer{work: 500 * ms}})
+		s.halt()
+		s.pushImport(imported, 16<<10, func(n int) int { return 1 + n%busyKeys })
+		s.pushKeys("small", nil, s.quietKey(), s.quietKey())
+		finished := wab.Range{From: s.positions[delivered], To: s.positions[waiting]}
+		s.log.Shards()[0].ConfirmRanges(s.positions[0], nil, []wab.Range{finished})
+		s.start()
+		s.wait(6 * time.Second)
+		s.locked(func() {
+			if again, first := s.e.records[delivered].sent, s.e.records[waiting].sent; again != 0 || first != 1 {
+				t.Errorf("the delivered record was sent %d times and the waiting one %d times, want 0 and 1", again, first)
+			}
+		})
+	})
+}
+
 func TestTheLettersOfARecoveredKeyShareRequests(t *testing.T) {
 	deterministically(t, func(t *testing.T) {
 		const waiting = 500
