@@ -2,6 +2,7 @@ package spool
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -36,6 +37,7 @@ type delivery struct {
 	lost    int64     // Stats.Lost
 	damages int       // regions of the dead-letter store
 	checked time.Time // of the last failure of a parked record
+	keyless bool      // a record without its order key
 }
 
 func startDelivery(disk *storage, sink sinks.Sink, o Options) (_ *delivery, err error) {
@@ -100,7 +102,7 @@ func (d *delivery) watch(ctx context.Context) {
 	}
 }
 
-// report logs new losses, and tells the sink its backlog.
+// report logs new losses and missing order keys, and tells the sink its backlog.
 func (d *delivery) report() {
 	st := d.disk.stats()
 	if st.Lost > d.lost {
@@ -113,8 +115,14 @@ func (d *delivery) report() {
 			"regions", damages)
 	}
 	d.damages = damages
+	drained := d.drain.Stats()
+	hasKeyless := slices.ContainsFunc(drained.Shards, func(s drain.ShardStats) bool { return s.WithoutKey > 0 })
+	if hasKeyless && !d.keyless {
+		d.disk.unlimited.Warn("some records have no readable order key, so they keep no order; check Options.OrderKey")
+	}
+	d.keyless = hasKeyless
 	// The store counts the damage that it finds at the start. Later, only the drain's reads meet any.
-	retries := d.drain.Stats().Requeued
+	retries := drained.Requeued
 	if retries.LastErrorAt.After(d.checked) && strings.HasPrefix(retries.LastError, "deadletter:") {
 		d.disk.log.Error("cannot read or change a parked record; if it is damaged, the next start counts it as lost",
 			"error", retries.LastError)

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/segment"
 )
 
 var (
@@ -41,10 +42,12 @@ var (
 // Options configures a Queue. Zero fields get their defaults, which are the daemon's.
 type Options struct {
 	// MaxBytes limits the files of the records that wait, at least 1 MiB; default 10 GiB, or 80% of the available disk
-	// space if that is less. Dead letters and parked records may take up to 1 GiB more.
+	// space if that is less. Dead letters and parked records may take up to 1 GiB more. If it is set, one call of Push
+	// may store a third of it at most.
 	MaxBytes int64
 	// OrderKey names a field of JSON records, like "{.customer}". Records with the same value are delivered in the
-	// order of their pushes, one at a time. A failing record blocks its key until it is delivered or dead.
+	// order of their pushes, one at a time. A failing record blocks its key until it is delivered or dead. Records
+	// without the field keep no order, and the first of them is logged.
 	OrderKey string
 	// Concurrency limits the calls to the sink that run at a time. The queue uses fewer while more do not help. The
 	// default is 16 for a sinks.Func. Any other sink has its own limit, which Concurrency can only lower. With 1,
@@ -57,6 +60,9 @@ type Options struct {
 const (
 	// minBytes leaves room for several segments.
 	minBytes = 1 << 20
+	// pushesPerQueue is how many of the largest pushes fit into Options.MaxBytes. A delivered push keeps its space until
+	// the next has begun a new segment, so an empty queue could refuse one of half that size for ever.
+	pushesPerQueue = 3
 	// maxConcurrency is far beyond any use, and keeps the drain's sums from overflowing.
 	maxConcurrency = 1 << 16
 )
@@ -78,6 +84,7 @@ type Queue struct {
 	delivery *delivery
 	writer   *writer
 	pushing  atomic.Int64 // the calls of Push that are under way
+	maxBytes int64        // Options.MaxBytes
 
 	closed   chan struct{} // closed once no more records are delivered
 	closing  sync.Once
@@ -113,7 +120,9 @@ func open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 		return nil, errors.Join(err, disk.close())
 	}
 	w := &writer{shard: disk.shard}
-	return &Queue{log: logs.log, storage: disk, delivery: d, writer: w, closed: make(chan struct{})}, nil
+	return &Queue{
+		log: logs.log, storage: disk, delivery: d, writer: w, maxBytes: o.MaxBytes, closed: make(chan struct{}),
+	}, nil
 }
 
 // Push stores records in the given order, and returns nil once all of them are on stable storage. Each has 1 byte to
@@ -127,6 +136,9 @@ func (q *Queue) Push(ctx context.Context, payloads ...[]byte) error {
 	}
 	if len(payloads) == 0 {
 		return nil
+	}
+	if err := q.checkSize(payloads); err != nil {
+		return err
 	}
 	q.pushing.Add(1)
 	err := q.writer.append(ctx, payloads)
@@ -142,6 +154,22 @@ func (q *Queue) Push(ctx context.Context, payloads ...[]byte) error {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	return fmt.Errorf("spool: push: %w", err)
+}
+
+// checkSize refuses a push that may never fit. Its error is not ErrFull, on which callers try again.
+func (q *Queue) checkSize(payloads [][]byte) error {
+	if q.maxBytes == 0 {
+		return nil
+	}
+	var size int64
+	for _, payload := range payloads {
+		size += segment.RecordBytesFrom(0, len(payload))
+	}
+	if most := q.maxBytes / pushesPerQueue; size > most {
+		return fmt.Errorf("spool: push: the records need %d bytes, but one call may store only %d, a third of "+
+			"Options.MaxBytes; push less at a time, or raise that limit", size, most)
+	}
+	return nil
 }
 
 // Stats counts the records of a directory. The counts continue across restarts.

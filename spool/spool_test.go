@@ -328,6 +328,40 @@ func TestAFullQueueRefusesAndRecovers(t *testing.T) {
 	})
 }
 
+func TestAnEmptyQueueIsNeverFull(t *testing.T) {
+	const limit = 1 << 20
+	for percent, fits := range map[int]bool{10: true, 25: true, 33: true, 34: false, 55: false, 200: false} {
+		inBubble(t, func(t *testing.T, dir string) {
+			q, _ := open(t, dir, &receiver{}, spool.Options{MaxBytes: limit})
+			for range 4 {
+				push(t, q, "small")
+				err := q.Push(t.Context(), make([]byte, limit*percent/100))
+				if errors.Is(err, spool.ErrFull) || (err == nil) != fits {
+					t.Errorf("a push of %d%% of the limit: %v", percent, err)
+				}
+				time.Sleep(time.Minute)
+			}
+			must(t, q.Close())
+		})
+	}
+}
+
+func TestAMissingOrderKeyIsLoggedOnce(t *testing.T) {
+	for key, want := range map[string]int{"{.key}": 0, "{.typo}": 1} {
+		inBubble(t, func(t *testing.T, dir string) {
+			q, out := open(t, dir, &receiver{}, spool.Options{OrderKey: key})
+			for _, payload := range numbered(3) {
+				push(t, q, payload)
+				time.Sleep(time.Minute)
+			}
+			must(t, q.Close())
+			if got := strings.Count(out.String(), "no readable order key"); got != want {
+				t.Errorf("%s: %d warnings, want %d:\n%s", key, got, want, out)
+			}
+		})
+	}
+}
+
 func TestPushKeepsNoMemoryOfTheCaller(t *testing.T) {
 	to := &receiver{}
 	q, _ := open(t, t.TempDir(), to, spool.Options{})
