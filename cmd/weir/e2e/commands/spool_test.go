@@ -117,6 +117,10 @@ func TestTheDaemonTakesOverASpoolAndHandsItBack(t *testing.T) {
 			s.check(q.Push(t.Context(), []byte("stuck 1")))
 			s.wantOutput(dir, "rejected", "deadletter", "list")
 			s.wantOutput(dir, "stuck 1", "segment", "dump")
+			out, err := weirtest.Run(t, dir, "deadletter", "requeue", "--all")
+			if err == nil || !strings.Contains(fmt.Sprint(out, err), "stop that program first") {
+				t.Errorf("a requeue while the queue is open: %v\n%s", err, out)
+			}
 			s.check(q.Close())
 
 			daemon := s.startOn(dir, config)

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // withSelection makes cmd call run with the records that its arguments select. all describes the flag --all.
@@ -144,6 +145,10 @@ func changeInDaemon(ctx context.Context, socket, verb string, change admin.Lette
 func changeOnDisk(ctx context.Context, cfg config.Config, verb string, change admin.LetterChange,
 ) (admin.LetterResult, error) {
 	l, err := openLetters(cfg, change.Sink, verb == admin.PreviewDrop)
+	if errors.Is(err, vfs.ErrLocked) {
+		err = fmt.Errorf("%w; if a Go program has %s open as its queue, stop that program first; "+
+			"if a daemon has, pass its --config", err, cfg.WAB.Dir)
+	}
 	if err != nil {
 		return admin.LetterResult{}, err
 	}

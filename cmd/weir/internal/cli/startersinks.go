@@ -87,6 +87,7 @@ batch_bytes = "32MiB"
 		purpose: "Writes each event to a Kafka topic. See docs/sinks/kafka.md.",
 		fromURL: kafkaURL,
 		rest: `# Events with the same value in this field go to the same partition.
+# If you set order_key below, set this to the same field.
 #key = "{.order}"
 #tls = true
 #sasl = "scram-sha-512"
