@@ -65,7 +65,7 @@ var operations = map[disktest.Op]func(dir *vfs.Dir, a vfs.File) error{
 	disktest.Allocate: func(_ *vfs.Dir, a vfs.File) error { return a.Preallocate(0, 100) },
 	disktest.Truncate: func(_ *vfs.Dir, a vfs.File) error { return a.Truncate(50) },
 	disktest.Rename:   func(dir *vfs.Dir, _ vfs.File) error { return dir.Rename("a", "b") },
-	disktest.Link:     func(dir *vfs.Dir, _ vfs.File) error { return dir.Rename("a", "b") },
+	disktest.Link:     func(dir *vfs.Dir, _ vfs.File) error { return dir.Rename("a", "d/b") }, // across directories
 	disktest.Remove:   func(dir *vfs.Dir, _ vfs.File) error { return dir.Remove("a") },
 	disktest.Mkdir:    func(dir *vfs.Dir, _ vfs.File) error { return dir.Mkdir("e") },
 	disktest.ReadDir:  func(dir *vfs.Dir, _ vfs.File) error { _, err := dir.ReadDir("d"); return err },
@@ -101,13 +101,13 @@ func TestEveryOperationCanFail(t *testing.T) {
 			if err := dir.Mkdir("d"); err != nil {
 				t.Fatal(err)
 			}
-			if op == disktest.Link { // force vfs.Dir to fall back to link and unlink
-				disk.Add(disktest.Fault{Ops: disktest.Rename, Err: syscall.EINVAL})
+			if op == disktest.Link { // vfs.Dir would otherwise rename instead
+				disk.Add(disktest.Fault{Ops: disktest.Rename, Err: syscall.EDQUOT})
 			}
 			run := operations[op]
 			fault := disk.Add(disktest.Fault{Ops: op, Err: syscall.EDQUOT})
 			if err := run(dir, a); !errors.Is(err, syscall.EDQUOT) {
-				t.Errorf("with the fault: got %v, want %v", err, syscall.EDQUOT)
+				t.Fatalf("with the fault: got %v, want %v", err, syscall.EDQUOT)
 			}
 			<-fault.Reached()
 			fault.End()
