@@ -2,6 +2,7 @@ package durability
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +14,9 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/segment"
 )
 
 func TestTheFiguresOfASpillAreTrue(t *testing.T) {
@@ -250,6 +254,30 @@ func TestARescueKeepsTheOrderAcrossAGap(t *testing.T) {
 		events = append(events, event)
 	}
 	wantOrder(events)
+}
+
+// An erasure seals the active segment even if that is empty, and such a segment stays until a later record is delivered.
+func TestAPurgeRemovesBlankSegments(t *testing.T) {
+	t.Parallel()
+	data := t.TempDir()
+	log, err := wab.Open(data, wab.Options{SegmentBytes: wab.MinSegmentBytes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ticket, err := log.Shards()[0].Append(record.Durable, []byte("x"))
+	if err := errors.Join(err, ticket.Wait(), log.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if !weirtest.PurgeKeeps(t, data) {
+		t.Error("a purge deletes the smallest segment that has a record")
+	}
+
+	blank := make([]byte, segment.HeaderBytes+segment.FooterBytes)
+	sealed, _ := filepath.Glob(filepath.Join(data, "shard_00", "*.wab.sealed"))
+	weirtest.WriteFile(t, sealed[0], string(blank))
+	if weirtest.PurgeKeeps(t, data) {
+		t.Error("a purge keeps a segment that has only a header and a footer")
+	}
 }
 
 func TestAPurgeKeepsEveryFileThatMayHoldARecord(t *testing.T) {
