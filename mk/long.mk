@@ -16,7 +16,7 @@ faults: faults-tools ## run weir on disks that fail, fill up, lose power, or are
 		-tags faults -p 1 $(WEIR_E2E) \
 		>$$log 2>&1; status=$$?; grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
-simulate: ## check the delivery policy on HISTORIES generated histories (default 1000000, which takes days; 2000 take about ten minutes), from SEED
+simulate: ## check the delivery policy on HISTORIES generated histories (for each of six simulations; default 1000000, which takes weeks; 2000 take over half an hour), from SEED
 	@log=$$(mktemp); $(GO) test -count=1 -timeout 0 -v ./drain -run '^TestSimulation' \
 		-args -histories $(or $(HISTORIES),1000000) -seed $(or $(SEED),1) >$$log 2>&1; status=$$?; \
 		grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
