@@ -2,6 +2,7 @@ package weidasink
 
 import (
 	"math"
+	"math/rand/v2"
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/uplink"
@@ -22,6 +23,8 @@ const (
 	// records would cost more than the records do.
 	smallRoom      = 16 << 10
 	smallRoomPause = 200 * time.Millisecond
+	// outracedPause is the most that is added to smallRoomPause after other senders have taken the stated room.
+	outracedPause = time.Second
 
 	unlimited = math.MaxInt / 2
 )
@@ -102,6 +105,12 @@ func (l *limit) offered(room *uplink.Room, now time.Time) (isSmall bool) {
 		l.askAt = now.Add(smallRoomPause)
 	}
 	return isSmall
+}
+
+// outraced notes that other senders have taken the stated room. A receiver offers the same room to all who ask, so
+// senders that ask at the same interval would collide each time. A random pause separates them.
+func (l *limit) outraced(now time.Time) {
+	l.askAt = now.Add(smallRoomPause + rand.N(outracedPause))
 }
 
 // accepted applies the confirm of a batch of that many bytes.

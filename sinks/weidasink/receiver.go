@@ -159,6 +159,9 @@ func (r *receiver) apply(t *turn, a answer, now time.Time) {
 	wasTooLarge := lacksRoom && !t.isWithinRoom
 	isExplained := a.room != nil && (t.isInquiry || wasTooLarge)
 	r.limit.refused(accepted, a.room, isExplained, now)
+	if lacksRoom && t.isWithinRoom {
+		r.limit.outraced(now)
+	}
 	if accepted > 0 {
 		r.failures = 0
 		r.rest(full, now)
