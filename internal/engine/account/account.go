@@ -14,6 +14,7 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/fnv"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -97,9 +98,7 @@ func (a *Account) openShard(number int, cursor Cursor) *Shard {
 	s.acceptedEarly = map[wab.Position]record.ID{}
 	at, _ := cursor.Cursor()
 	s.tally, s.continued = tally.Of(cursorfile.State{Next: at, Finished: cursor.Finished(), Note: cursor.Note()})
-	hash := fnv.New32a()
-	_ = binary.Write(hash, binary.LittleEndian, a.opts.Sources) // cannot fail
-	sources := uint64(hash.Sum32())
+	sources := hashOf(a.opts.Sources)
 	if !s.continued {
 		s.tally.Since = uint64(time.Now().Unix())
 		for _, run := range a.opts.Runs {
@@ -114,15 +113,39 @@ func (a *Account) openShard(number int, cursor Cursor) *Shard {
 	return s
 }
 
+// hashOf returns the value of Tally.Sources for a set.
+func hashOf(sources record.SourceSet) uint64 {
+	hash := fnv.New32a()
+	_ = binary.Write(hash, binary.LittleEndian, sources) // cannot fail
+	return uint64(hash.Sum32())
+}
+
+// sourcesOf returns the sources that a stored cursor takes.
+func sourcesOf(cursor cursorfile.State) record.SourceSet {
+	if len(cursor.Routes) > math.MaxUint8 {
+		return record.SourceSet{} // all
+	}
+	var sources []record.Source
+	for _, route := range cursor.Routes {
+		sources = append(sources, record.Source(route.Source))
+	}
+	return record.SetOf(sources...)
+}
+
 // reroute adapts the tally to a change of the sink's sources.
 func (s *Shard) reroute() {
 	t := &s.tally
-	t.From, _ = s.log.Cursor()
+	former := s.account.opts.Former[s.number]
+	oldest, _ := s.log.Cursor()
+	if had := sourcesOf(former); hashOf(had) == t.Sources {
+		t.Reroute(had, s.account.opts.Sources, oldest)
+	} else { // the cursor was stored with other routes, but without its tally
+		t.Restart(oldest)
+	}
 	if t.Rerouted.Before(t.At) {
 		t.Rerouted = t.At
 	}
 	// A cursor that gains a source forgets what it had finished ahead. Those records wait again.
-	former := s.account.opts.Former[s.number]
 	backlog, _ := s.backlogLocked()
 	again := backlog.Without(backlog.Without(former.Finished))
 	former.Finished = nil

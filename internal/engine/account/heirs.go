@@ -80,7 +80,7 @@ func (a *Account) Heir(o drain.Options) *Heir {
 	h.account = a
 	for _, s := range a.shards { // what it has finished since the start
 		at, _ := s.Cursor()
-		known := tally.Tally{From: s.tally.From, Runs: slices.Clone(s.tally.Runs)}
+		known := tally.Tally{From: s.tally.From, Tenures: slices.Clone(s.tally.Tenures), Runs: slices.Clone(s.tally.Runs)}
 		now := history{cursorfile.State{Next: at, Finished: s.Finished()}, known}
 		h.histories[s.number] = append(h.histories[s.number], now)
 	}
@@ -101,7 +101,7 @@ func (h *history) provesFinished(source record.Source, pos wab.Position, run uin
 	isRoute := func(r cursorfile.Route) bool { return r.Source == uint64(source) }
 	tookSource := len(h.cursor.Routes) == 0 || slices.ContainsFunc(h.cursor.Routes, isRoute)
 	isOfThisLog := h.tally.HasRun(run) // a merged directory can have another record at that position
-	return tookSource && isOfThisLog && !pos.Before(h.tally.From) && !h.cursor.Needs(source, pos)
+	return tookSource && isOfThisLog && h.tally.Covers(source, pos) && !h.cursor.Needs(source, pos)
 }
 
 // Transfer is what becomes of one letter.

@@ -75,7 +75,7 @@ func (a *Account) noteUnknownLocked() {
 // them are missing.
 func (a *Account) doubtFinishedLocked() {
 	for _, s := range a.shards {
-		s.tally.From = s.tally.At
+		s.tally.Restart(s.tally.At)
 		s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: s.Finished()})
 	}
 }

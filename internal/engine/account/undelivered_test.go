@@ -99,6 +99,14 @@ func TestOnlyProofKeepsALetterFromAnHeir(t *testing.T) {
 		"it was added later": {
 			opts: keyed, gets: waiting, former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.From = at(6) }),
 		},
+		"it has gained another source since": {
+			opts: keyed, gets: kinds{deadletter.Requeued},
+			former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.Reroute(record.SetOf(1), record.SetOf(1, 2), at(6)) }),
+		},
+		"it has gained this source since": {
+			opts: keyed, gets: waiting,
+			former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.Reroute(record.SetOf(2), record.SetOf(1, 2), at(6)) }),
+		},
 		"it had other sources": {
 			opts: keyed, gets: waiting, former: cursor(func(st *cursorfile.State, _ *tally.Tally) { st.Routes[0].Source = 2 }),
 		},

@@ -7,7 +7,7 @@ import (
 )
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
-// values in the order of fields and of trailer.
+// values in the order of fields and of trailer. If there are tenures, their number and their values follow.
 const version = 1
 
 // fields calls visit for each stored value.
@@ -40,13 +40,30 @@ func (t *Tally) trailer(visit func(*uint64)) {
 	visit(&t.Store.AcknowledgedUnknown)
 }
 
+// tenures calls visit for the values that version 1.5.0 lacks. It treats them as version 1.2.0 treats the trailer.
+func (t *Tally) tenures(visit func(*uint64)) {
+	for i := range t.Tenures {
+		past := &t.Tenures[i]
+		for word := range past.Sources {
+			visit(&past.Sources[word])
+		}
+		visit(&past.From.Segment)
+		visit(&past.From.Index)
+	}
+}
+
 // Note returns the stored form of t.
 func (t *Tally) Note() cursorfile.Note {
 	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
 	write := func(v *uint64) { b = binary.AppendUvarint(b, *v) }
 	t.fields(write)
-	if !t.Inferred {
-		t.trailer(write)
+	if t.Inferred {
+		return cursorfile.Note{Data: b}
+	}
+	t.trailer(write)
+	if len(t.Tenures) > 0 {
+		b = append(b, byte(len(t.Tenures)))
+		t.tenures(write)
 	}
 	return cursorfile.Note{Data: b}
 }
@@ -97,5 +114,10 @@ func parse(b []byte) (t Tally, ok bool) {
 		return t, ok
 	}
 	t.trailer(read)
+	if len(b) > 0 {
+		t.Tenures = make([]Tenure, b[0])
+		b = b[1:]
+		t.tenures(read)
+	}
 	return t, ok
 }
