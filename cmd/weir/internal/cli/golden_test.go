@@ -67,7 +67,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"1f0a5c58-plain", "1f0a5c58-encrypted", "1f0a5c58-named", "1f0a5c58-pushed", "1f0a5c58-balanced",
 		"1f0a5c58-forwarded", "9a1eee4b-plain", "9a1eee4b-named",
 		"123c9db8-encrypted", "123c9db8-pushed", "123c9db8-forwarded", "123c9db8-spilled", "123c9db8-ranged",
-		"123c9db8-verified", "a1055956-restarted",
+		"123c9db8-verified", "a1055956-restarted", "124b49e3-rerouted",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)

@@ -460,6 +460,37 @@ def restarted(w: Work) -> None:
     w.finish(records)
 
 
+def rerouted(w: Work) -> None:
+    def sink(name: str, sources: list[str]) -> str:
+        return (f'[[sink]]\nname = "{name}"\ntype = "http"\nsource = {json.dumps(sources)}\n[sink.http]\n'
+                f'url = "http://127.0.0.1:@ENDPOINT@/{name}"\n[sink.drain]\norder_key = "{{.order}}"\n')
+
+    def configure(sinks: str) -> None:
+        w.configure(config("", '[source.file]\npaths = ["@DIR@/app.log"]\n' + sinks))
+
+    def is_parked() -> bool:
+        w.push([b'{"order": "other"}'])  # shows that the endpoint works
+        return bool(w.run("weir deadletter export --sink-name removed", check=False).strip())
+    failing = b'{"order": "failing"}'
+    w.endpoint.status = lambda path, body: 500 if (path, body) == ("/removed", failing) else 200
+    removed = sink("removed", ["socket", "file"])
+    configure(removed + sink("heir", ["socket"]))
+    p = w.weir()
+    w.push([failing])
+    until(is_parked)
+    until(lambda: json.loads(w.run("weir status --json"))["backlog_records"] == 0)
+    stop(p)
+    heir = sink("heir", ["socket", "file"])
+    configure(removed + heir)
+    p = w.weir()
+    w.endpoint.status = down
+    owed = w.push([b'{"order": "owed"}'])
+    stop(p)
+    shutil.rmtree(w.dir / "data/progress")  # it names the scratch directory; other kinds cover the format
+    configure(heir)  # only its tenure says that it has had the parked record
+    w.finish(owed)
+
+
 def verified(w: Work) -> None:
     w.env["SECRET"] = SECRET
     secret = 'signing_secret_env = "SECRET"\n'
@@ -587,7 +618,7 @@ def connected(w: Work) -> None:
 def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
-    later = (balanced, retained, forwarded, spilled, ranged, restarted, verified, subscribed, connected)
+    later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, verified, subscribed, connected)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
