@@ -131,6 +131,9 @@ func (h *history) drop(d *destination, variant int) {
 		if r := h.model.identify([]byte(letter.Payload), deliveredID); r != nil && r.bad {
 			d.claims[r.number].mayBeLost = true
 			ids = append(ids, letter.ID)
+			if r.number < d.storedAtCrash {
+				d.splitTwins++
+			}
 		}
 	}
 	if len(ids) == 0 {

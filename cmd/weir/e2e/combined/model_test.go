@@ -84,6 +84,8 @@ type destination struct {
 
 	// knownFrom is the first record since the sink got its name or a source. It cannot prove that it has earlier ones.
 	knownFrom int
+	// changedAt is the first record since the last change of any sink, which may have changed this one's routes.
+	changedAt int
 	// calm means that nothing has happened that may repeat a record, since the sink was last idle.
 	calm bool
 	// troubled means that a request has failed since the sink was last idle, so records may be parked.
@@ -92,6 +94,10 @@ type destination struct {
 	backlogBound int
 	// exact means that the sink's balance covers just the records that were routed to it.
 	exact bool
+	// storedAtCrash is how many records there were at the last crash, which can leave one in both the WAL and the DLQ.
+	storedAtCrash int
+	// splitTwins counts those of them that were dropped from the DLQ since. Each may count twice in the balance.
+	splitTwins int64
 	// causes has the causes of loss that have become necessary, by their names in the status.
 	causes map[string]bool
 }

@@ -91,7 +91,7 @@ func (h *history) checkIdleBalance(d *destination, b admin.Balance) {
 		return
 	}
 	count := h.count(d)
-	if b.Stored < count.acked || b.Stored > count.sent {
+	if b.Stored < count.acked || b.Stored > count.sent+d.splitTwins {
 		h.fail("balance", "%s shows %d records as stored, but %d were acked and %d sent",
 			d.name, b.Stored, count.acked, count.sent)
 	}

@@ -195,6 +195,10 @@ func (h *history) rollBack(d *destination, variant int) {
 	h.status()
 	h.happen("rollback")
 	h.end(variant)
+	// 1.5.0 stores a tally without its tenures, which prove what a sink had before its routes changed.
+	for _, sink := range h.model.sinks() {
+		sink.knownFrom = max(sink.knownFrom, sink.changedAt)
+	}
 	h.program = h.programs.previous
 	h.start()
 	switch variant % 4 {

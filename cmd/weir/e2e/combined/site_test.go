@@ -208,6 +208,7 @@ func (h *history) kill() {
 func (h *history) noteCrash() {
 	for _, d := range h.model.sinks() {
 		d.calm = false
+		d.storedAtCrash = len(h.model.records)
 		d.advance(confirmed, arrived)
 	}
 }
