@@ -184,7 +184,8 @@ func TestEdgesUploadLittleMoreThanASlowQueueAccepts(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				uploadedBefore, consumedBefore := uploaded(), consumed.Load()
 				period := time.Duration(0)
-				for ; consumed.Load() < backlog/2 && period < 2*time.Minute; period += time.Second {
+				const longest = 8 * time.Minute // so that the slowest consumer takes enough messages for a steady ratio
+				for ; consumed.Load() < backlog/2 && period < longest; period += time.Second {
 					time.Sleep(time.Second)
 				}
 				bytes := float64(consumed.Load() - consumedBefore)
