@@ -1,7 +1,9 @@
 package drain_test
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -21,6 +23,26 @@ type simKeyQuota struct {
 
 	ends time.Time
 	used map[int]int
+	// firstPauses, unless it is nil, gets the end of the first pause of the sink that each key has caused.
+	firstPauses map[int]time.Time
+}
+
+// furtherPauses returns for how long keys that had never been refused have paused the sink, after the window in which
+// a record was pushed and before it arrived. The drain cannot tell such keys from quiet ones. The first key of all is
+// left out, because every record is allowed one pause.
+func (q *simKeyQuota) furtherPauses(pushed, arrived time.Time) (total time.Duration) {
+	if q == nil {
+		return 0
+	}
+	ends := slices.SortedFunc(maps.Values(q.firstPauses), time.Time.Compare)
+	ends = slices.CompactFunc(ends, time.Time.Equal)
+	for i, end := range ends {
+		isInLaterWindow := end.Add(-q.window).After(pushed)
+		if i > 0 && isInLaterWindow && !end.After(arrived) {
+			total += q.window
+		}
+	}
+	return total
 }
 
 func (q *simKeyQuota) answer(numbers []int, keyOf func(int) int, now time.Time) *simAnswer {
@@ -37,6 +59,9 @@ func (q *simKeyQuota) answer(numbers []int, keyOf func(int) int, now time.Time) 
 			refusal := sim429
 			if q.retryAfter {
 				refusal.RetryAfter = q.ends.Sub(now)
+			}
+			if q.firstPauses != nil {
+				q.firstPauses[key] = cmp.Or(q.firstPauses[key], q.ends)
 			}
 			return &refusal
 		}
@@ -113,7 +138,7 @@ func (s *tenants) wantQuietKeysWithin(limit time.Duration) {
 	var late []int
 	s.locked(func() {
 		for n, r := range s.e.records {
-			inTime := r.accepted > 0 && r.arrived.Sub(r.pushed) <= limit
+			inTime := r.accepted > 0 && r.arrived.Sub(r.pushed) <= limit+s.e.keyQuota.furtherPauses(r.pushed, r.arrived)
 			if s.e.keyOf(n) >= firstQuietKey && !inTime {
 				late = append(late, n)
 			}
@@ -174,8 +199,8 @@ func runNoisyKeys(t *testing.T, seed uint64) {
 		case "quota with Retry-After":
 			quota.requests[key] = pick(r, 2, 20)
 			quota.retryAfter = true
-			// It pauses the whole sink. A further key can get its first one before the quiet keys have caught up.
-			limit = time.Duration(min(noisy, 2))*quota.window + 2*time.Second
+			quota.firstPauses = map[int]time.Time{}
+			limit = quota.window + 2*time.Second // it pauses the whole sink
 		case "hanging":
 			s.pushKeys("small", &simHang, key)
 		case "failing":
@@ -185,6 +210,9 @@ func runNoisyKeys(t *testing.T, seed uint64) {
 	s.locked(func() { e.keyQuota = quota })
 	skewed := rand.NewZipf(r, 1.5, 1, uint64(noisy-1))
 	s.traffic(40*time.Second, pick(r, 1, 7), func() int { return 1 + int(skewed.Uint64()) })
+	if quota.retryAfter {
+		s.wait(time.Duration(noisy-1) * quota.window) // the most that furtherPauses can add
+	}
 	s.wantQuietKeysWithin(limit)
 
 	s.locked(func() { e.keyQuota = nil })
