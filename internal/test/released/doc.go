@@ -17,7 +17,7 @@
 //	wide       twelve file sources for two sinks: records, a dead letter and cursors with numbers above 7
 //	resumed    two named producers after SIGKILL: one's progress is in a segment, the other's only in progress/
 //	pushed     two names of weir push after SIGKILL, with claims and positions; one input ends in a cut line
-//	parked     two parked records, and no backlog
+//	parked     two parked records, and no backlog; from 3cfc378f, with the reserve of their queue
 //	skipped    a segment in quarantine whose key was missing, with the .owed list of its undelivered records
 //	balanced   a cursor with a tally of delivered and discarded records; from 77adef63, with its last three values
 //	retained   two retained segments, and a horizon after a deleted one

@@ -46,6 +46,7 @@ const (
 	ofVersion130 = "77adef63-broker"
 	ofVersion140 = "1f0a5c58-broker"
 	ofVersion150 = "123c9db8-broker"
+	ofVersion160 = "3cfc378f-broker"
 )
 
 func TestGoldenArrivalTimesAreRead(t *testing.T) {
@@ -64,7 +65,9 @@ func TestGoldenArrivalTimesAreRead(t *testing.T) {
 
 // A store that cannot use the checkpoint rebuilds its index, and appends a new one.
 func TestGoldenCheckpointIsUsed(t *testing.T) {
-	for _, name := range []string{withCheckpoint, withOrigins, withCheckpoint2, ofVersion130, ofVersion140, ofVersion150} {
+	for _, name := range []string{
+		withCheckpoint, withOrigins, withCheckpoint2, ofVersion130, ofVersion140, ofVersion150, ofVersion160,
+	} {
 		t.Run(name, func(t *testing.T) { wantCheckpointUsed(t, name) })
 	}
 }
@@ -94,7 +97,7 @@ func wantCheckpointUsed(t *testing.T, name string) {
 func TestGoldenJournalsOpenWhole(t *testing.T) {
 	for _, name := range []string{
 		"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes, withOrigins, withCheckpoint2,
-		ofVersion130, ofVersion140, ofVersion150,
+		ofVersion130, ofVersion140, ofVersion150, ofVersion160,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

@@ -21,6 +21,8 @@ func TestGoldenLineagesAreRead(t *testing.T) {
 	}{
 		{"9a1eee4b-named", 3, 0}, // those of the log and of two sinks
 		{"123c9db8-ranged", 1, 1},
+		{"3cfc378f-ranged", 1, 1},
+		{"3cfc378f-restarted", 1, 0},
 	} {
 		t.Run(c.golden, func(t *testing.T) { wantLineages(t, c.golden, c.cursors, c.ranges) })
 	}

@@ -68,6 +68,8 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"1f0a5c58-forwarded", "9a1eee4b-plain", "9a1eee4b-named",
 		"123c9db8-encrypted", "123c9db8-pushed", "123c9db8-forwarded", "123c9db8-spilled", "123c9db8-ranged",
 		"123c9db8-verified", "a1055956-restarted", "124b49e3-rerouted",
+		"3cfc378f-encrypted", "3cfc378f-pushed", "3cfc378f-forwarded", "3cfc378f-ranged", "3cfc378f-verified",
+		"3cfc378f-restarted", "3cfc378f-rerouted", "3cfc378f-parked",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
@@ -116,7 +118,9 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 }
 
 func TestGoldenRetainedSegmentsAreReplayed(t *testing.T) {
-	for _, name := range []string{"80bcba85-retained", "77adef63-retained", "1f0a5c58-retained", "123c9db8-retained"} {
+	for _, name := range []string{
+		"80bcba85-retained", "77adef63-retained", "1f0a5c58-retained", "123c9db8-retained", "3cfc378f-retained",
+	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
 			want := enterGolden(t, name, end.Listener.Addr().(*net.TCPAddr).Port)

@@ -26,6 +26,8 @@ func TestGoldenHubsRecognizeResends(t *testing.T) {
 		"only the file, of 1.4.0": "1f0a5c58-forwarded",
 		"only progress, of 1.5.0": "123c9db8-forwarded",
 		"only the file, of 1.5.0": "123c9db8-forwarded",
+		"only progress, of 1.6.0": "3cfc378f-forwarded",
+		"only the file, of 1.6.0": "3cfc378f-forwarded",
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
