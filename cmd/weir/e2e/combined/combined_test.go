@@ -19,7 +19,7 @@ import (
 )
 
 // previousRelease is the commit that a rollback goes to.
-const previousRelease = "123c9db8"
+const previousRelease = "3cfc378f"
 
 var (
 	histories = flag.Int("histories", 0, "how many histories to run; default 40, or 10 with -short")
@@ -40,6 +40,7 @@ func binaries(t *testing.T) programs {
 	if p.previous == "" {
 		p.previous = launchtest.BuildRelease(t, previousRelease, "cmd/weir")
 	}
+	p.newKeys = keysAddedSince(t, p.previous, p.current)
 	return p
 }
 

@@ -123,13 +123,18 @@ func sinkSettings(d *destination, endpointURL string, run int) settings {
 const singleSink = "default"
 
 func (h *history) configText(run int) string {
-	text := daemonSettings(h.settings, h.dir, h.disk.dataDir()).toml()
-	sinks := h.model.sinks()
+	var omitted keySet
+	if h.program == h.programs.previous {
+		omitted = h.programs.newKeys // as the steps of a rollback say
+	}
+	daemon := daemonSettings(h.settings, h.dir, h.disk.dataDir())
+	return configText(daemon, h.model.sinks(), h.endpoint.URL, run, omitted)
+}
+
+func configText(daemon settings, sinks []*destination, endpointURL string, run int, omitted keySet) string {
+	text := daemon.without(omitted, "").toml()
 	for _, d := range sinks {
-		table := sinkSettings(d, h.endpoint.URL, run)
-		if h.program == h.programs.previous {
-			delete(table, "drain.retry_after_scope") // as the steps of a rollback say
-		}
+		table := sinkSettings(d, endpointURL, run).without(omitted, "sink.")
 		if len(sinks) == 1 && d.name == singleSink && d.sources == nil {
 			delete(table, "name")
 			return text + "\n[sink]\n" + table.toml()

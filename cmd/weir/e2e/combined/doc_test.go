@@ -14,6 +14,7 @@
 //	model       what each destination is owed, and the rules for a record that arrives
 //	oracle      the rules for the status, for progress, and for the end of a history
 //	coverage    the settings and commands that are not drawn, with reasons
+//	release     the settings that the previous release lacks
 //	pairs       which features were active together
 //	shrink      the removal of steps from a plan that fails
 //

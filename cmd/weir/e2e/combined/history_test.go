@@ -16,7 +16,10 @@ import (
 )
 
 // programs are the binaries of the weir under test, and of the release before it.
-type programs struct{ current, previous string }
+type programs struct {
+	current, previous string
+	newKeys           keySet // the settings that previous lacks
+}
 
 // A history is one run of a plan.
 type history struct {

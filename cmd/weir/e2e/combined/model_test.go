@@ -84,8 +84,6 @@ type destination struct {
 
 	// knownFrom is the first record since the sink got its name or a source. It cannot prove that it has earlier ones.
 	knownFrom int
-	// changedAt is the first record since the last change of any sink, which may have changed this one's routes.
-	changedAt int
 	// calm means that nothing has happened that may repeat a record, since the sink was last idle.
 	calm bool
 	// troubled means that a request has failed since the sink was last idle, so records may be parked.

@@ -187,18 +187,9 @@ func (h *history) rescue(*destination, int) {
 
 // rollBack runs the previous release for a while, and upgrades again. Each must go on with the other's backlog.
 func (h *history) rollBack(d *destination, variant int) {
-	// 1.5.0 charges a spilled record several times its size, and so loses or refuses records below the limit.
-	overcharges := func(d *destination) bool { return d.isKeyed() && d.settings["max_backlog_bytes"] != "" }
-	if slices.ContainsFunc(h.model.sinks(), overcharges) {
-		return
-	}
 	h.status()
 	h.happen("rollback")
 	h.end(variant)
-	// 1.5.0 stores a tally without its tenures, which prove what a sink had before its routes changed.
-	for _, sink := range h.model.sinks() {
-		sink.knownFrom = max(sink.knownFrom, sink.changedAt)
-	}
 	h.program = h.programs.previous
 	h.start()
 	switch variant % 4 {
