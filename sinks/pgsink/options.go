@@ -16,7 +16,7 @@
 //	23502 a field is missing for a column that is NOT NULL           reject: drain finds the row
 //	23514 without a constraint name: no partition for the row        hold
 //	22 data, 23 other constraints, 44 view, 54 too large, P0 raised  reject: drain finds the row
-//	21 cardinality, even with a statement for each row               reject: drain finds the row
+//	21 cardinality, even with a statement for each row               retry
 //	invalid UTF-8, NUL or invalid JSON for type text or jsonb        reject, isolated, not sent
 //	batch larger than 256 MiB                                        split
 //

@@ -29,7 +29,8 @@ const (
 	noUniqueIndex         = "42P10"
 )
 
-// cardinalityViolation is a class of SQLSTATEs.
+// cardinalityViolation is a class of SQLSTATEs. It does not show that a record is invalid: a trigger's lookup raises
+// it for as long as another table has a duplicate.
 const cardinalityViolation = "21"
 
 var errMissingField = errors.New("a record lacks a field")
@@ -127,7 +128,7 @@ func verdictOf(e *pgconn.PgError) sinks.Verdict {
 	switch e.Code[:min(2, len(e.Code))] {
 	case "0A", "28", "3D", "3F", "42":
 		return sinks.Hold
-	case cardinalityViolation, "22", "23", "44", "54", "P0":
+	case "22", "23", "44", "54", "P0":
 		return sinks.Reject
 	}
 	return sinks.Retry

@@ -23,7 +23,8 @@ func TestOrderedBatchesAndTriggers(t *testing.T) {
 		function("count_rows", "INSERT INTO seen SELECT count(*) FROM weir_records"),
 		function("upsert", "INSERT INTO latest SELECT payload FROM added "+
 			"ON CONFLICT (payload) DO UPDATE SET payload = excluded.payload"),
-		function("ambiguous", "PERFORM (SELECT generate_series(1, 2))"))
+		function("ambiguous", "PERFORM (SELECT n FROM seen)"),
+		function("raises", "IF (SELECT count(*) FROM seen) > 1 THEN RAISE SQLSTATE '21S01'; END IF"))
 	open := func(t *testing.T, o Options, statement string) (*Sink, *strings.Builder) {
 		server.Exec("DROP TABLE IF EXISTS weir_records", "TRUNCATE seen, latest",
 			plainTable+" PARTITION BY RANGE (record_id)",
@@ -93,14 +94,25 @@ func TestOrderedBatchesAndTriggers(t *testing.T) {
 			t.Errorf("%d commits: %v", commits, err)
 		}
 	})
-	t.Run("a record that causes a cardinality violation alone is rejected", func(t *testing.T) {
-		s, _ := open(t, ordered, "CREATE TRIGGER mine BEFORE INSERT ON weir_records FOR EACH ROW "+
-			"WHEN (NEW.payload = 'bad') EXECUTE FUNCTION ambiguous()")
-		for _, o := range s.Deliver(t.Context(), sinktest.BatchOf("good", "bad", "good")) {
-			if o.Verdict != sinks.Reject || o.Isolated || !strings.HasPrefix(o.Reason, "SQLSTATE 21000") {
-				t.Errorf("%+v", o)
-			}
+	for name, o := range map[string]Options{"with ordered batches": ordered, "without": {}} {
+		for _, lookup := range []string{"ambiguous", "raises"} {
+			t.Run("a lookup's cardinality violation is retried/"+name+"/"+lookup, func(t *testing.T) {
+				for _, b := range []sinks.Batch{sinktest.BatchOf("hit"), sinktest.BatchOf("good", "hit", "good")} {
+					s, _ := open(t, o, "CREATE TRIGGER mine BEFORE INSERT ON weir_records FOR EACH ROW "+
+						"WHEN (NEW.payload = 'hit') EXECUTE FUNCTION "+lookup+"()")
+					b.KeepOrder = o.OrderedBatches
+					server.Exec("INSERT INTO seen VALUES (1), (2)")
+					for _, got := range s.Deliver(t.Context(), b) {
+						if got.Verdict != sinks.Retry || !strings.HasPrefix(got.Reason, "SQLSTATE 21") {
+							t.Errorf("%+v", got)
+						}
+					}
+					sinktest.WantOnce(t, server.Stored())
+					server.Exec("DELETE FROM seen WHERE n = 2")
+					sinktest.DeliverAll(t, s, b)
+					sinktest.WantOnce(t, server.Stored(), b)
+				}
+			})
 		}
-		sinktest.WantOnce(t, server.Stored())
-	})
+	}
 }
