@@ -41,7 +41,7 @@ func (s *Source) admitConnection(conn net.Conn) {
 	if s.conns.count() >= s.set.MaxConnections {
 		s.conns.makeRoom()
 	}
-	c := &connection{Conn: conn}
+	c := &connection{Conn: conn, stopping: s.stopping.Done()}
 	c.server = s.newServer(c)
 	if !s.conns.add(c, s.set.MaxConnections) {
 		s.refuseConnection(conn)
@@ -61,7 +61,11 @@ func (s *Source) newServer(c *connection) *http.Server {
 				return
 			}
 			c.noteRequest(r)
-			s.pollers.serve(c, w, r, s.serve)
+			if r.ProtoMajor == 1 {
+				s.serveHTTP1(c, w, r)
+			} else {
+				s.serve(w, r)
+			}
 		}),
 		ReadTimeout: s.set.Timeout, WriteTimeout: 2 * s.set.Timeout,
 		IdleTimeout: idleTimeout, MaxHeaderBytes: 2 * storedhttp.MaxHeadBytes,

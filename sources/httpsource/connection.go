@@ -1,7 +1,6 @@
 package httpsource
 
 import (
-	"context"
 	"crypto/tls"
 	"net"
 	"net/http"
@@ -31,6 +30,7 @@ const (
 type connection struct {
 	net.Conn
 	server   *http.Server
+	stopping <-chan struct{} // closed when the source begins to stop
 	onClose  func(*connection)
 	isClosed sync.Once
 
@@ -45,9 +45,8 @@ type connection struct {
 	mu        sync.Mutex // also held to replace Conn, and to use it from a goroutine that does not serve it
 	phase     phase
 	since     time.Time // when it became unused or idle, or last received an HTTP/2 frame
-	wasUsed   bool      // it has been active
+	wasIdle   bool      // it has finished a request, or the preface of HTTP/2
 	isHTTP1   bool      // it has sent a request of HTTP/1
-	inBody    bool      // a handler is reading the body of an HTTP/1 request
 	wasClosed bool
 	proof     proof
 }
@@ -152,10 +151,14 @@ func (c *connection) noteState(_ net.Conn, to http.ConnState) {
 	switch to {
 	case http.StateActive:
 		c.phase = active
-		c.wasUsed = true
 	case http.StateIdle:
 		c.phase = idle
 		c.since = time.Now()
+		endsPreface := !c.wasIdle && !c.isHTTP1
+		c.wasIdle = true
+		if endsPreface && c.isStopping() { // noteStop did not know the protocol
+			go c.shutDown()
+		}
 	}
 }
 
@@ -174,30 +177,8 @@ func (c *connection) noteRequest(r *http.Request) {
 	c.proof.noteRequest(false) // noteRead misses a stream of HTTP/2, and a pipelined request
 }
 
-// beginBody makes reads fail once the source stops, until endBody. If the stop is yet to come, shutDown sees to that.
-func (c *connection) beginBody(stopping context.Context) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.inBody = true
-	if stopping.Err() != nil {
-		c.interruptBodyLocked()
-	}
-}
-
-func (c *connection) endBody() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.inBody = false
-}
-
-func (c *connection) interruptBodyLocked() {
-	if c.inBody {
-		_ = c.SetReadDeadline(time.Unix(1, 0)) // fails only if c is closed
-	}
-}
-
-// isHTTP2Locked is valid unless c is active. Only the preface of HTTP/2 makes a connection active without a request.
-func (c *connection) isHTTP2Locked() bool { return c.wasUsed && !c.isHTTP1 }
+// isHTTP2Locked reports whether c is known to use HTTP/2. Only its preface makes a connection idle without a request.
+func (c *connection) isHTTP2Locked() bool { return c.wasIdle && !c.isHTTP1 }
 
 // idleSince returns false if a request is in progress.
 func (c *connection) idleSince() (since time.Time, isIdle bool) {
@@ -218,26 +199,11 @@ func (c *connection) evict() (lingers bool) {
 	c.proof.isEvicted = !lingers
 	c.mu.Unlock()
 	if lingers {
-		c.shutDown()
+		go c.shutDown()
 	} else {
 		c.Close()
 	}
 	return lingers
-}
-
-// shutDown closes c after the responses to its current requests. It does not wait.
-func (c *connection) shutDown() {
-	c.mu.Lock()
-	wasUsed := c.wasUsed
-	c.interruptBodyLocked()
-	c.mu.Unlock()
-	if !wasUsed { // net/http would wait for its first request
-		c.Close()
-		return
-	}
-	expired, cancel := context.WithCancel(context.Background())
-	cancel()
-	go func() { _ = c.server.Shutdown(expired) }() // closing TLS writes, and so may block
 }
 
 // Close closes the socket at once.

@@ -30,6 +30,14 @@ func (d *lazyDeadline) set(t time.Time, arm func(time.Time) error) error {
 	return arm(t)
 }
 
+// wake makes a waiting call return to its loop. The wanted deadline stays.
+func (d *lazyDeadline) wake(arm func(time.Time) error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.armed = time.Unix(1, 0)
+	_ = arm(d.armed) // fails only if the socket is closed or polled, and then no call waits
+}
+
 // extend reports whether a call has failed only because the socket's deadline was too early. If so, the socket now has
 // the wanted one, and the caller must try again.
 func (d *lazyDeadline) extend(failure error, arm func(time.Time) error) bool {
@@ -60,6 +68,10 @@ func (c *connection) SetDeadline(t time.Time) error {
 
 func (c *connection) readSocket(p []byte) (int, error) {
 	for {
+		if c.isDrained() {
+			c.endUnlessServing()
+			return 0, os.ErrDeadlineExceeded
+		}
 		n, err := c.Conn.Read(p)
 		if n > 0 || !c.readDeadline.extend(err, c.Conn.SetReadDeadline) {
 			return n, err

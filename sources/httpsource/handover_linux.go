@@ -80,13 +80,13 @@ func isOrdinary(r *http.Request) bool {
 	return isPlainPost && staysOpen && isSmall && r.Header["Expect"] == nil && !storedhttp.IsBulk(r.URL.Path)
 }
 
-// serve serves a request of net/http through the function that it is given. If the connection then moves to a poller,
+// serve serves a request of HTTP/1 through the function that it is given. If the connection then moves to a poller,
 // serve returns only when it is back.
 func (p *pollers) serve(
 	c *connection, w http.ResponseWriter, r *http.Request,
 	serve func(http.ResponseWriter, *http.Request) (isStored bool),
 ) {
-	if len(p.all) == 0 || r.ProtoMajor != 1 {
+	if len(p.all) == 0 {
 		serve(w, r)
 		return
 	}
@@ -105,7 +105,8 @@ func (p *pollers) serve(
 		return
 	}
 	var response heldResponse
-	if isStored := serve(&response, r); !isStored { // its body may be unread
+	isStored := serve(&response, r) // otherwise its body may be unread
+	if !isStored || c.isStopping() {
 		response.copyTo(w)
 		return
 	}
@@ -115,7 +116,7 @@ func (p *pollers) serve(
 		return
 	}
 	visit := &polled{conn: c, ctx: r.Context(), peer: r.RemoteAddr, returned: make(chan struct{})}
-	visit.unsent = response.appendTo(nil, time.Now(), p.all[0].isStopping())
+	visit.unsent = response.appendTo(nil, time.Now(), false)
 	visit.unread, _ = buffered.Peek(buffered.Reader.Buffered()) // cannot fail
 	inUse := min(len(p.all), 1+senders/sendersPerPoller)
 	visit.run(p.all[p.turn.Add(1)%uint32(inUse)])
@@ -132,7 +133,7 @@ func (v *polled) run(p *poller) {
 		}
 		isOpen = v.rejoinRuntime() && v.flush()
 	}
-	if !isOpen {
+	if !isOpen || v.isLast {
 		c.Close()
 		return
 	}
@@ -199,14 +200,11 @@ type polledSocket struct {
 // Close ends the connection. The descriptor stays valid until the poller has noticed that.
 func (s polledSocket) Close() error { return unix.Shutdown(s.fd, unix.SHUT_RDWR) }
 
-func (s polledSocket) hasInput() bool {
-	n, _, _ := unix.Recvfrom(s.fd, make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT) // n is -1 after an error
-	return n > 0
-}
+func (s polledSocket) hasInput() bool { return hasInput(s.fd) }
 
 // primer is a request that net/http reads first when a connection returns. It reaches no handler, and its response is
 // dropped. It leaves net/http as any polled request would have: between two requests of HTTP/1.1, after a POST. On a
-// new connection, other rules hold for timeouts, a stop, empty lines and the preface of HTTP/2.
+// new connection, other rules hold for timeouts, empty lines and the preface of HTTP/2.
 const primer = "POST / HTTP/1.1\r\nHost: weir\r\nContent-Length: 0\r\n\r\n"
 
 // resume gives a hijacked connection back to its server, which reads unread before the socket.

@@ -71,8 +71,15 @@ func (all *connections) count() int {
 // stop refuses further connections, and returns those that are open.
 func (all *connections) stop() []*connection {
 	all.mu.Lock()
-	defer all.mu.Unlock()
 	all.stopped = true
+	all.mu.Unlock()
+	return all.list()
+}
+
+// list returns the open connections.
+func (all *connections) list() []*connection {
+	all.mu.Lock()
+	defer all.mu.Unlock()
 	open := slices.Collect(maps.Keys(all.counted))
 	for _, e := range all.lingering {
 		open = append(open, e.conn)

@@ -64,6 +64,7 @@ type polled struct {
 
 	unread   []byte // for net/http to read
 	unsent   []byte // the rest of a response
+	isLast   bool   // that response announces the end of the connection
 	requests int
 
 	// The request that waits for its sync:
@@ -103,7 +104,8 @@ func (p *poller) detachLocked(v *polled) {
 	close(v.returned)
 }
 
-// close detaches every connection. One with a request in the log first gets its response.
+// close detaches every connection, so that net/http answers what waits in its socket. One with a request in the log
+// first gets its response.
 func (p *poller) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -136,7 +138,7 @@ func (p *poller) release(v *polled, stays bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v.isBusy = false
-	if !stays || p.closed {
+	if !stays || v.isLast || p.closed {
 		p.detachLocked(v)
 	}
 }
@@ -246,7 +248,8 @@ func (w *worker) respond(v *polled) (isSent bool) {
 	v.request, v.checked = nil, nil
 	v.requests++
 	w.requests.Add(1)
-	w.out = w.response.appendTo(w.out[:0], time.Now(), w.isStopping())
+	v.isLast = w.isStopping() && !hasInput(v.fd)
+	w.out = w.response.appendTo(w.out[:0], time.Now(), v.isLast)
 	n, _ := unix.Write(v.fd, w.out) // flush meets an error again
 	if n < len(w.out) {
 		v.unsent = slices.Clone(w.out[max(n, 0):])

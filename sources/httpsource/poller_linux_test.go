@@ -130,7 +130,6 @@ func TestAStopAnswersThePolledRequestThatWaitsForItsSync(t *testing.T) {
 	all[0].want(0)
 }
 
-// A reload stops the source in the same way.
 func TestAStopAnswersEveryStoredRequest(t *testing.T) {
 	random := seedtest.Rand(t)
 	for range testtier.Size(10, 200) {

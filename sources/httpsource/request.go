@@ -159,11 +159,7 @@ func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([
 	switch {
 	case memory.webhook != nil:
 		defer interruptBody(memory.webhook.ctx, w)()
-	case r.ProtoMajor == 1: // the connection can interrupt its only request, which saves a hook for each
-		c := connectionOf(r)
-		c.beginBody(s.stopping)
-		defer c.endBody()
-	default:
+	case r.ProtoMajor != 1: // with HTTP/1, the connection itself stops waiting
 		defer interruptBody(s.stopping, w)()
 	}
 	var buf []byte
@@ -186,8 +182,8 @@ func (s *Source) read(w http.ResponseWriter, r *http.Request, memory *charge) ([
 			return nil, tooLarge()
 		case err == io.EOF:
 			return buf, nil
-		case s.stopping.Err() != nil:
-			return nil, refuse(http.StatusServiceUnavailable, "weir is stopping")
+		case err != nil && s.stopping.Err() != nil:
+			return nil, errStopping
 		case memory.webhook.wasEvicted():
 			return nil, s.refuseEvicted(memory.webhook)
 		case errors.Is(err, os.ErrDeadlineExceeded):

@@ -50,7 +50,7 @@ type Source struct {
 	unverified unverifiedRequests
 
 	listeners []net.Listener
-	// stopping is canceled when the source stops reading from clients.
+	// stopping is canceled when the source stops waiting for clients; see stop.go.
 	stopping context.Context
 	stop     context.CancelFunc
 	conns    connections
@@ -129,11 +129,11 @@ func (s *Source) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		defer close(stopped)
 		s.stop()
-		for _, c := range s.conns.stop() {
-			c.shutDown()
+		_ = s.closeListeners() // first, so that a sender that reconnects is refused before it sends
+		for _, c := range s.conns.list() {
+			c.noteStop()
 		}
 		s.pollers.close()
-		_ = s.closeListeners() // nothing is pending on a listener
 	})()
 	accepted := make(chan error, len(s.listeners))
 	for _, l := range s.listeners {
