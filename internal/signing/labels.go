@@ -18,7 +18,8 @@ import (
 //	textLines     kept, with a warning      kept, with a warning if it is short
 //	base64Words   an error, because no label is a valid secret
 //
-// With textLines, users choose the secrets, so a short one may be in use.
+// With textLines, users choose the secrets, so a short one may be in use. With textWords, they can do so where
+// they run both ends, so a passphrase is kept too; see mayBePassphrase.
 
 // minGeneratedChars is half the length of the shortest secret that a provider generates.
 const minGeneratedChars = 16
@@ -39,6 +40,11 @@ var (
 	labelWords = regexp.MustCompile(`(?i)^[^\pL\d]*(?:(?:live|test(?:ing)?|prod(?:uction)?|stag(?:e|ing)|dev(?:elopment)?|` +
 		`sandbox|local|old|new|current|previous|next|primary|secondary|github|stripe|shopify|paddle|slack|webhooks?|` +
 		`signing|secrets?|key|token|export)[^\pL\d]*)+$`)
+	// reference matches a URL, a path, a host, an email address, a remark in parentheses, and a variable's name.
+	reference = regexp.MustCompile(`^(?:[a-z]+:/)?/.*[/.]|\.(?:com|net|org|io)$|@[a-z\d.-]+\.[a-z]+$|^\(.*\)$|` +
+		`^[\pL_.-]+=$|^[A-Z\d_]+_(?:SECRET|KEY|TOKEN)$`)
+	// dateOrOrdinal matches the numbers with which people tell their labels apart.
+	dateOrOrdinal = regexp.MustCompile(dateAndTime.String() + `|\d{4}-\d\d-\d\d|[_-][vV]?\d$`)
 )
 
 func isShort(text string) bool { return utf8.RuneCountInString(text) < minGeneratedChars }
@@ -60,6 +66,26 @@ func isGuessable(text string) bool {
 // has chosen, and must not fail a strict check.
 func isCommonLabel(text string) bool {
 	return labelSyntax.MatchString(text) || labelWords.MatchString(text)
+}
+
+// mayBePassphrase reports whether an entry is long, has its own line, and has none of the usual forms of a label.
+func (e entry) mayBePassphrase() bool {
+	if !e.isAlone || isShort(e.text) {
+		return false
+	}
+	unnumbered := dateOrOrdinal.ReplaceAllString(e.text, "-")
+	return !isCommonLabel(e.text) && !isCommonLabel(unnumbered) && !reference.MatchString(e.text)
+}
+
+// hasRoomForPassphrases reports whether the text stays valid if they count as secrets. If not, they must be labels.
+func hasRoomForPassphrases(entries []entry) bool {
+	secrets := 0
+	for _, e := range entries {
+		if !isGuessable(e.text) || e.mayBePassphrase() {
+			secrets++
+		}
+	}
+	return secrets <= maxSecrets
 }
 
 // hasAttachment reports whether a generated secret has come with quotes, a name or other text. All of it is the key.
@@ -104,10 +130,12 @@ func (f secretForm) review(entries []entry) (secrets []entry, warnings []Warning
 		return entries, nil
 	}
 	hasGenerated := slices.ContainsFunc(entries, func(e entry) bool { return !isGuessable(e.text) })
+	keepsPassphrases := hasRoomForPassphrases(entries)
 	for _, e := range entries {
 		looksLikeLabel := isShort(e.text) || hasGenerated && isGuessable(e.text)
 		isLabel := looksLikeLabel && len(entries) > 1
-		isIgnored := isLabel && hasGenerated && f == textWords && !f.isComment(e.text)
+		isPassphrase := keepsPassphrases && e.mayBePassphrase()
+		isIgnored := isLabel && !isPassphrase && hasGenerated && f == textWords && !f.isComment(e.text)
 		if !isIgnored {
 			secrets = append(secrets, e)
 		}

@@ -36,6 +36,11 @@ func TestALabelIsNoSecret(t *testing.T) {
 			"export STRIPE_WEBHOOK_SIGNING_SECRET_PRODUCTION_2 = %s", "stripeWebhookSigningSecret: %s",
 			"https://shop.example.com/webhooks/v2 %s", "%s rotated 2026-09-21T14:13:20Z by ops-team@example.com",
 			"Signing secret of the endpoint that we use in production, do not share:\n%s",
+			"STRIPE_WEBHOOK_SIGNING_SECRET_PRODUCTION_2\n%s", "stripeWebhookSigningSecret\r\n%s", "ACME_BILLING_SECRET\n%s",
+			"billing_endpoint_eu=\n%s", "billing-endpoint-eu: \n%s", "[billing-endpoint-eu]\n%s", "%s\n(billing-endpoint-eu)",
+			"https://shop.example.com/webhooks/v2\n%s", "%s\n2026-09-21T14:13:20Z", "%s\nops-team@example.com",
+			"production-2026-09-21\n%s", "--------------------\n%s", "hooks.shop.example.com\n%s", "/webhooks/billing/v2\n%s",
+			"%s" + strings.Repeat("\nmore-lines-than-secrets", 8),
 		} {
 			file := fmt.Sprintf(form, secret)
 			if !accepts(t, scheme, file, secret) {
@@ -49,6 +54,35 @@ func TestALabelIsNoSecret(t *testing.T) {
 			warnings := signing.Review(file, signing.Named(scheme))
 			if len(warnings) == 0 || warnings[0].Guessable || strings.Contains(fmt.Sprint(warnings), secret) {
 				t.Errorf("%s, %q: the warnings are %v", scheme, file, warnings)
+			}
+		}
+	}
+}
+
+func TestALongSecretOnItsOwnLineIsNoLabel(t *testing.T) {
+	for _, scheme := range []string{"stripe", "shopify", "paddle", "slack", "github"} {
+		for _, chosen := range []string{
+			"correct-horse-battery-staple-and-a-cat", "CorrectHorseBatteryStaple2024", "old_secret_of_the_shop",
+			"PURPLE_MONKEY_DISHWASHER", "correct.horse.battery.staple", "grüße-aus-köln-am-rhein!", "sixteen-letters!",
+			"Summer@Lake.House2024", "1234-5678-9012-3456",
+		} {
+			for _, form := range []string{
+				"%s\n%s", "%[2]s\n%[1]s\n", "\ufeff%s\r\n%s\r\n", "%s\r%s", "\n  %s \t\u00a0\n\n%s", "%[2]s\n\ufeff%[1]s",
+			} {
+				file := fmt.Sprintf(form, chosen, paddedSecret)
+				if !accepts(t, scheme, file, chosen) || !accepts(t, scheme, file, paddedSecret) {
+					t.Errorf("%s, %q: a source refuses one of the secrets", scheme, file)
+				}
+				isFirst := strings.Index(file, chosen) < strings.Index(file, paddedSecret)
+				signs := isFirst || scheme == "stripe"
+				if signs && !accepts(t, scheme, chosen, file) {
+					t.Errorf("%s, %q: a sink does not sign with the chosen secret", scheme, file)
+				}
+				for _, w := range signing.Review(file, signing.Named(scheme)) {
+					if w.Guessable {
+						t.Errorf("%s, %q: a strict check fails: %s", scheme, file, w.Text)
+					}
+				}
 			}
 		}
 	}

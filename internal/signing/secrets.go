@@ -40,8 +40,9 @@ func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' }
 
 // entry is a word or a line of a text, which is a secret unless it is a label.
 type entry struct {
-	text string
-	line int // from 1
+	text    string
+	line    int  // from 1
+	isAlone bool // on its line
 }
 
 func (f secretForm) split(text string) (entries []entry) {
@@ -53,7 +54,7 @@ func (f secretForm) split(text string) (entries []entry) {
 		}
 		for _, part := range parts {
 			if part != "" {
-				entries = append(entries, entry{part, i + 1})
+				entries = append(entries, entry{text: part, line: i + 1, isAlone: len(parts) == 1})
 			}
 		}
 	}
