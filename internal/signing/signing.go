@@ -20,10 +20,14 @@ type Signer struct {
 }
 
 // key keeps its hashes, because preparing one costs more than signing a small body.
-type key struct{ hashes sync.Pool }
+type key struct {
+	hashes sync.Pool
+	digest [sha256.Size]byte // identifies the secret when its file is read again
+	proof  *proof
+}
 
 func newKey(secret []byte) *key {
-	k := new(key)
+	k := &key{digest: sha256.Sum256(secret), proof: new(proof)}
 	k.hashes.New = func() any { return hmac.New(sha256.New, secret) }
 	return k
 }

@@ -28,12 +28,19 @@ type check struct {
 
 // Follow reads the secrets, and returns their source.
 func Follow(from secret.Text, scheme *Scheme) (*Source, error) {
+	previous := new(Signer) // secret.Live runs one load at a time
 	load := func() (*Signer, error) {
 		text, err := from.Read()
 		if err != nil {
 			return nil, err
 		}
-		return Parse(text, scheme)
+		signer, err := Parse(text, scheme)
+		if err != nil {
+			return nil, err
+		}
+		signer.inherit(previous)
+		previous = signer
+		return signer, nil
 	}
 	s := &Source{live: secret.Follow(load, from.File)}
 	if _, err := s.Reload(); err != nil {

@@ -125,16 +125,22 @@ func (s *Signer) Verify(c Claim, body []byte, now time.Time) *Failure {
 		"limit is %v: check the clocks", age.Abs(), direction, tolerance)}
 }
 
-// matches hashes the body once for each secret, however many signatures the request has.
+// matches hashes the body once for each secret, however many signatures the request has. During a rotation, a
+// provider may sign with two secrets, and so prove both.
 func (s *Signer) matches(c Claim, body []byte) bool {
 	prefix := s.scheme.prefix(c.ID, c.timestamp)
+	matched := 0
 	for _, k := range s.keys {
 		want := s.scheme.encode(nil, k.sum(prefix, body))
 		for _, got := range c.signatures {
 			if subtle.ConstantTimeCompare([]byte(got), want) == 1 {
-				return true
+				k.proof.hasMatched.Store(true)
+				matched++
 			}
 		}
+		if matched >= len(c.signatures) {
+			break
+		}
 	}
-	return false
+	return matched > 0
 }

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/signing"
 )
 
 // Refusal describes a request or a connection that the source turned away.
@@ -31,6 +32,9 @@ type Refusal struct {
 	// Signature is set if the source verifies signatures, and the sender has shown no valid one. It is "missing",
 	// "mismatch", "expired", or "unchecked" if the sender was refused for another reason first.
 	Signature string
+	// SecretProven is set for a "mismatch" if the source's newest secret has verified another request. The fault is
+	// then probably the sender's.
+	SecretProven bool
 }
 
 func (s *Source) report(r Refusal) {
@@ -68,6 +72,7 @@ func (s *Source) turnAway(w http.ResponseWriter, r *http.Request, err error) {
 		if isQuery(r) && seen.Signature == "" { // whatever else is wrong with it
 			seen.Status = http.StatusMethodNotAllowed
 		}
+		seen.SecretProven = seen.Signature == signing.Mismatch && s.verifier.secrets.IsProven()
 		s.report(seen)
 	} else {
 		s.count.failed.Add(1)

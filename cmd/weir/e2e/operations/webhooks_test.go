@@ -138,6 +138,49 @@ func (s *webhookSite) request(method, url string, header http.Header, body strin
 	return resp.StatusCode
 }
 
+func TestAMismatchStaysOnlyIfTheSecretHasVerifiedNothing(t *testing.T) {
+	t.Parallel()
+	s := newWebhookSite(t, func(http.ResponseWriter, *http.Request) {}, "")
+	first, spare, added, replaced := signing.NewSecret(), signing.NewSecret(), signing.NewSecret(), signing.NewSecret()
+	weirtest.WriteFile(t, s.path("secret"), spare+"\n"+first)
+	s.Start()
+	for _, step := range []struct {
+		name, file string
+		genuine    string // signs a request before the stranger's, unless it is empty
+		stays      bool
+	}{
+		{"nothing has verified", spare + "\n" + first, "", true},
+		{"one of two has verified", spare + "\n" + first, first, false},
+		{"the file is saved in another form", "\ufeff" + first + " \r\n" + spare + "\r\n", "", false},
+		{"the unused secret is removed", first, "", false},
+		{"a secret is added", first + "\n" + added, "", true},
+		{"only the older one verifies", first + "\n" + added, first, true},
+		{"the added one verifies", first + "\n" + added, added, false},
+		{"the older one is removed", added, "", false},
+		{"the secret is replaced", replaced, "", true},
+		{"the replacement verifies", replaced, replaced, false},
+	} {
+		weirtest.WriteFile(t, s.path("secret"), step.file)
+		for provider, address := range s.listen {
+			s.secret = step.genuine
+			if step.genuine != "" && s.send(provider, "genuine", "") != http.StatusOK {
+				t.Fatalf("%s: %s is refused", step.name, provider)
+			}
+			s.secret = "stranger"
+			otherSecret := s.send(provider, "forged", "")
+			otherScheme := s.request(http.MethodPost, "http://"+address, http.Header{"X-Slack-Signature": {"v0=0"}}, "{}")
+			if otherSecret != http.StatusUnauthorized || otherScheme != http.StatusUnauthorized {
+				t.Fatalf("%s: a stranger gets %d and %d", step.name, otherSecret, otherScheme)
+			}
+		}
+		for _, source := range s.look().Sources[1:] {
+			if stays := source.Unverified != nil; stays != step.stays {
+				t.Errorf("%s: the refusal stays at source %s: %v", step.name, source.Name, stays)
+			}
+		}
+	}
+}
+
 func TestASourceIsNotReadyWhileEventsGet503(t *testing.T) {
 	t.Parallel()
 	var isUp atomic.Bool

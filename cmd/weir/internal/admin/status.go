@@ -394,7 +394,8 @@ type SourceState struct {
 	// RefusedSignatures counts refusals by their cause: missing, mismatch or expired. It is nil unless the source
 	// verifies signatures.
 	RefusedSignatures map[string]uint64 `json:"refused_signatures,omitempty"`
-	// Unverified is the last request with a wrong or expired signature, until a later one verifies.
+	// Unverified is the last request with a wrong or expired signature, until a later one verifies. A wrong one
+	// counts only if the newest secret has verified nothing.
 	Unverified *Refusal `json:"unverified,omitempty"`
 }
 

@@ -38,9 +38,6 @@ func (e *entrance) keep(r *admin.Refusal) {
 	if _, isCounted := e.signatures[r.Signature]; isCounted {
 		e.signatures[r.Signature]++
 	}
-	if r.BlamesSignature() {
-		e.unverified = r
-	}
 	// Webhooks can be rare, so the reason for refusing one must outlast the scanners that come after it.
 	if r.Unsigned() && e.last != nil && !e.last.Unsigned() {
 		return
@@ -48,6 +45,13 @@ func (e *entrance) keep(r *admin.Refusal) {
 	if isRefusing(r, r.Time) || !isRefusing(e.last, r.Time) {
 		e.last = r
 	}
+}
+
+// noteUnverified keeps a refusal that points to a wrong secret or clock, until noteVerified.
+func (e *entrance) noteUnverified(r *admin.Refusal) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.unverified = r
 }
 
 // noteVerified notes that the source has stored a request, which shows that a secret is right.
@@ -89,6 +93,9 @@ func (e *entrance) refusedRequest(r httpsource.Refusal) {
 // refusedSignature logs the cause as "reason", for each of which the daemon limits the rate of lines.
 func (e *entrance) refusedSignature(r httpsource.Refusal, attrs []any) {
 	kept := &admin.Refusal{Time: time.Now(), Reason: sinks.CleanReason(r.Reason), Signature: r.Signature}
+	if kept.BlamesSignature() && !r.SecretProven { // or else any stranger could keep a quiet source yellow
+		e.noteUnverified(kept)
+	}
 	e.keep(kept)
 	attrs = append(attrs, "reason", r.Signature)
 	switch {
