@@ -2,16 +2,13 @@ package filesink
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/sinks/internal/jsonscan"
 	"github.com/weir-agent/weir/wab/record"
 )
-
-// privateHeader matches the headers with which a reader of the file could pose as the sender, and weir's own.
-var privateHeader = regexp.MustCompile(`(?i)auth|key|token|secret|password|sig|hmac|^X-Weir-`)
 
 // showsRequest reports whether a line has the members of appendRequest. A hub writes the bodies of all kinds of
 // requests, whose headers can identify people, so there only a webhook has them.
@@ -31,11 +28,12 @@ func appendRequest(dst []byte, o *record.Origin) []byte {
 	dst = append(dst, `,"headers":{`...)
 	separator := ""
 	for _, name := range slices.Sorted(maps.Keys(o.Request.Header)) {
-		if privateHeader.MatchString(name) {
+		values := storedhttp.Redact(o.Request.Header, name, o.Request.Target)
+		if len(values) == 0 {
 			continue
 		}
 		dst = jsonscan.AppendString(append(dst, separator...), strings.ToLower(name))
-		dst = jsonscan.AppendString(append(dst, ':'), strings.Join(o.Request.Header[name], ", "))
+		dst = jsonscan.AppendString(append(dst, ':'), strings.Join(values, ", "))
 		separator = ","
 	}
 	return append(dst, '}')

@@ -42,7 +42,8 @@ func (w *worker) replay(r *record.Record) sinks.Outcome {
 	id := setRecordHeaders(header, r)
 	header["Weir-Record-Id"] = []string{id} // the client's own key may replace the id in Idempotency-Key
 	for field, values := range stored.Header {
-		if field != storedhttp.VerifiedID && !w.sink.cfg.overridesHeader(field) {
+		isOwn := field == storedhttp.VerifiedID || field == storedhttp.Listed
+		if !isOwn && !w.sink.cfg.overridesHeader(field) {
 			header[field] = values
 		}
 	}

@@ -43,6 +43,7 @@ func (s *Source) receive(w http.ResponseWriter, r *http.Request, memory *charge)
 		return nil, nil
 	}
 	delete(r.Header, storedhttp.VerifiedID)
+	delete(r.Header, storedhttp.Listed)
 	if s.verifier != nil {
 		return nil, s.serveWebhook(w, r)
 	}
@@ -214,9 +215,11 @@ func (s *Source) requestRecord(r *http.Request, body []byte, memory *charge) ([]
 	if err := s.reserve(memory, len(body)+storedhttp.Overhead); err != nil {
 		return nil, err
 	}
-	stored, err := storedhttp.Encode(&storedhttp.Request{
+	request := &storedhttp.Request{
 		Method: r.Method, Target: r.URL.RequestURI(), Header: s.storedHeaders(r.Header), Body: body,
-	})
+	}
+	request.MarkListed(s.set.Headers)
+	stored, err := storedhttp.Encode(request)
 	if err != nil {
 		return nil, refuse(http.StatusBadRequest, "%v", err)
 	}

@@ -1,0 +1,108 @@
+package storedhttp
+
+import (
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Listed is the header in which the HTTP source names the headers that Redact must leave whole, because the user has
+// listed them. It is part of the record, since neither a hub nor a replay has the source's configuration. Like
+// VerifiedID, it is never taken from a sender, or replayed.
+const Listed = "X-Weir-Listed"
+
+// These match names in lower case.
+var (
+	// credentialName matches the headers with which a reader could pose as the sender.
+	credentialName = regexp.MustCompile(`auth|key|token|secret|password|sig|hmac|` +
+		`jwt|assertion|oidc|saml|cookie|credential`)
+	// identityName matches the other headers in which an authenticating proxy vouches for a user.
+	identityName = regexp.MustCompile(`^(?:cf-access-|x-amzn-ava-|x-ms-client-principal|x-pomerium-claim-|` +
+		`tailscale-user-|.*user-?info$|` +
+		`(?:x-forwarded|x-remote|remote)-(?:user|name|email|groups?|preferred-username)$)`)
+	// queryName matches the headers in which a proxy repeats only the query.
+	queryName = regexp.MustCompile(`(?:query(?:[-_]?(?:string|params))?|-args)$`)
+	// eventName matches the headers that describe an event or its provider, although they are named like a key or have
+	// a URL. Bitbucket's event type is X-Event-Key.
+	eventName = regexp.MustCompile(`^(?:(?:.*-)?(?:event|idempotency)-key|x-goog-resource-uri|user-agent|` +
+		`ce-(?:source|subject|dataschema|partitionkey))$`)
+)
+
+// These match values.
+var (
+	// webToken matches a JSON Web Token, signed or encrypted. The load balancers of AWS pad its parts.
+	webToken = regexp.MustCompile(`eyJ[\w=-]{8,}\.[\w=-]*\.`)
+	// authorization matches a copy of that header.
+	authorization = regexp.MustCompile(`(?i)^(?:bearer +\S+|basic +[a-z\d+/=]{12,})$`)
+	// bareQuery matches a query without its URL, if it has kept its question mark or names a credential.
+	bareQuery = regexp.MustCompile(`(?i)^\?[^\s=]+=|^(?:\S*&)?[\w-]*(?:token|secret|password|signature|api[-_]?key)=`)
+	// urlQuery matches the query of a URL or a path, also in percent-encoding. The groups are the character before it,
+	// and what ends the URL in a list.
+	urlQuery = regexp.MustCompile(`(\S)(?:\?|%3[Ff])\S+?([>"]?[,;]?(?:\s|$))`)
+	// urlUser matches the user and password in a URL.
+	urlUser = regexp.MustCompile(`://[^\s/]*@`)
+)
+
+// Redact returns the values that an archive may hold of the header with this canonical name, in a request for target.
+// See docs/sinks/file.md, "Formats". The result may share memory with header.
+func Redact(header http.Header, name, target string) []string {
+	if isNeverArchived(name) {
+		return nil
+	}
+	if slices.Contains(header[Listed], name) {
+		return header[name]
+	}
+	lower := strings.ToLower(name)
+	describesEvent := eventName.MatchString(lower)
+	isPrivate := credentialName.MatchString(lower) || identityName.MatchString(lower) || queryName.MatchString(lower)
+	if isPrivate && !describesEvent {
+		return nil
+	}
+	_, query, _ := strings.Cut(target, "?")
+	var kept []string
+	for _, value := range header[name] {
+		if !describesEvent {
+			value = trimURLs(value)
+		}
+		repeatsQuery := value == query && strings.Contains(query, "=")
+		if !repeatsQuery && !isCredential(value) {
+			kept = append(kept, value)
+		}
+	}
+	return kept
+}
+
+// trimURLs removes the query, user and password from each URL in a value.
+func trimURLs(value string) string {
+	if !strings.ContainsAny(value, "?%@") {
+		return value
+	}
+	value = urlQuery.ReplaceAllString(value, "$1$2")
+	return urlUser.ReplaceAllString(value, "://")
+}
+
+func isCredential(value string) bool {
+	isQuery := strings.Contains(value, "=") && bareQuery.MatchString(value)
+	return isQuery || webToken.MatchString(value) || authorization.MatchString(value)
+}
+
+// MarkListed sets the header Listed for the given canonical names. It names only those that need it, so most
+// requests are stored without it.
+func (r *Request) MarkListed(names []string) {
+	path, _, _ := strings.Cut(r.Target, "?")
+	if IsOTLP(path) { // its items have no headers
+		return
+	}
+	for _, name := range names {
+		isRedacted := !slices.Equal(Redact(r.Header, name, r.Target), r.Header[name])
+		if isRedacted && !isNeverArchived(name) {
+			r.Header[Listed] = append(r.Header[Listed], name)
+		}
+	}
+}
+
+// isNeverArchived includes Authorization, which users list only to have it forwarded.
+func isNeverArchived(name string) bool {
+	return name == "Authorization" || strings.HasPrefix(name, "X-Weir-")
+}
