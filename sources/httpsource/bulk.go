@@ -147,6 +147,7 @@ func bulkReply(path string, body []byte, encoding string, onlyDocuments bool) (r
 	return func(w http.ResponseWriter) {
 		setElasticHeader(w)
 		w.Header().Set("Content-Type", typeJSON)
+		w.WriteHeader(http.StatusOK)
 		out := bufio.NewWriter(w)
 		out.WriteString(`{"took":0,"errors":false,"items":[`) // Flush reports write errors
 		in, err := decompress(body, encoding)

@@ -228,3 +228,9 @@ func TestAStopAnswersAPrefaceWithGOAWAY(t *testing.T) {
 		t.Errorf("got %q and %v", frames, err)
 	}
 }
+
+func TestAStopEndsAConnectionWithAStreamedResponse(t *testing.T) {
+	e := openSite(t, siteOptions{}, pollAtOnce)
+	e.acceptedDuringStop(post("/logs/_bulk", "{\"index\":{}}\n{}\n")).wantLast(http.StatusOK)
+	e.wantRecords(1)
+}
