@@ -2,8 +2,8 @@ package setting
 
 import "errors"
 
-// Warn reports a doubtful setting that does not stop the program. A new check must warn if a release
-// has run with what it finds, so that an upgrade never stops a daemon.
+// Warn reports a doubtful setting that does not stop the program, but fails config check --strict. So it must not
+// find anything new in a configuration that a release accepts (CONTRIBUTING.md, "Releases").
 func (l *Loader) Warn(origin, key, text string) {
 	warning := Fault{Origin: origin, Key: key, Err: errors.New(text)}
 	l.warnings = append(l.warnings, warning.Error())

@@ -26,9 +26,10 @@ import (
 type verdict int
 
 const (
-	starts      verdict = iota // the check passes, also with --as-daemon and beside the daemon
-	refused                    // the start fails, and so does the check
-	refusedHere                // the start fails, but might not elsewhere, so only --as-daemon fails
+	starts          verdict = iota // the check passes, also with --as-daemon and beside the daemon
+	refusedAnywhere                // the settings contradict each other, so the start and the check fail
+	refused                        // the start fails, and so does the check once weir has used the data directory
+	refusedHere                    // the start fails, but might not elsewhere, so only --as-daemon fails
 )
 
 // startCase is a configuration and its surroundings. In config, DIR is the working directory, PORT a free address, and
@@ -47,6 +48,7 @@ const (
 	sinkInOut  = "sink.file.path = 'DIR/out/records'\n"
 	httpSource = "source.http.format = 'lines'\nsource.http.listen = "
 	httpOnPort = httpSource + "'PORT'\n"
+	httpSink   = "sink.type = 'http'\n[sink.http]\nurl = 'https://SERVER/'\n"
 	tlsOnPort  = "[listener.tls]\nlisten = 'PORT'\nca_file = 'cert.pem'\ncert_file = 'cert.pem'\n"
 	edgeSink   = "sink.type = 'weida'\n[sink.weida]\nidentity_dir = 'DIR/id'\n" +
 		"url = 'weida://sha256:0000000000000000000000000000000000000000000000000000000000000000@SERVER/q'\n"
@@ -63,7 +65,7 @@ func startCases() []startCase {
 
 		{name: "data: is repaired", script: "mkdir -m 777 data; mkdir -m 777 data/deadletter"},
 		{name: "data: is a link", script: "mkdir -m 777 real; ln -s real data"},
-		{name: "data: is a file", verdict: refused, mention: "not a directory", script: "touch data"},
+		{name: "data: is a file", verdict: refusedHere, mention: "not a directory", script: "touch data"},
 		{name: "data: is sticky", verdict: refused, mention: "chmod go-w", script: "mkdir -m 1777 data"},
 		{name: "data: lock is a directory", verdict: refused, mention: "LOCK", script: "mkdir -p data/LOCK"},
 		{
@@ -114,7 +116,7 @@ func startCases() []startCase {
 			script: "mkdir out; ln -s ../junk out/records",
 		},
 		{
-			name: "output: used twice", verdict: refused, mention: "path",
+			name: "output: used twice", verdict: refusedAnywhere, mention: "path",
 			config: "[[sink]]\nname = 'a'\ntype = 'file'\n[[sink]]\nname = 'b'\ntype = 'file'",
 		},
 		{name: "output: no directory", verdict: refusedHere, mention: "no such file", config: sinkInOut},
@@ -127,7 +129,7 @@ func startCases() []startCase {
 			script: "mkdir out", asRoot: "chown 4321 out",
 		},
 		{
-			name: "output: in a CI checkout", verdict: refusedHere, mention: "chmod go-w",
+			name: "output: in a CI checkout", verdict: refused, mention: "chmod go-w",
 			config: "sink.file.path = 'records'", script: "chmod 777 .",
 		},
 		{
@@ -147,7 +149,10 @@ func startCases() []startCase {
 			config: "socket.path = 's'", script: "mkdir s.lock",
 		},
 		{name: "socket: long path", verdict: refused, mention: "bytes long", config: httpSource + "'" + long + "'"},
-		{name: "socket: used twice", verdict: refused, mention: "socket", config: httpSource + "'DIR/data/admin.sock'"},
+		{
+			name: "socket: used twice", verdict: refusedAnywhere, mention: "socket",
+			config: httpSource + "'DIR/data/admin.sock'",
+		},
 		{
 			name: "socket: closed directory", verdict: refusedHere, mention: "permission denied",
 			config: "socket.path = 'run/weir/s'", script: "mkdir -m 555 run",
@@ -162,11 +167,11 @@ func startCases() []startCase {
 		},
 
 		{
-			name: "port: out of range", verdict: refused, mention: "invalid port",
+			name: "port: out of range", verdict: refusedAnywhere, mention: "invalid port",
 			config: httpSource + "'127.0.0.1:99999'",
 		},
 		{
-			name: "port: used twice", verdict: refused, mention: "listen",
+			name: "port: used twice", verdict: refusedAnywhere, mention: "listen",
 			config: httpOnPort + "source.otlp.listen = ['PORT']",
 		},
 
@@ -207,6 +212,15 @@ func startCases() []startCase {
 		{
 			name: "source: invalid positions", verdict: refused, mention: "source-file.json",
 			config: "source.file.paths = ['DIR/junk']", script: "mkdir data; cp junk data/source-file.json",
+		},
+
+		{
+			name: "http: empty token", verdict: refused, mention: "is empty",
+			config: httpSink + "token_file = 'token'", script: "touch token",
+		},
+		{
+			name: "http: placeholder in a variable", verdict: refused, mention: "signing_secret_env",
+			config: httpSink + "signing_secret_env = 'SECRET'", env: "SECRET=x",
 		},
 
 		{name: "identity: new", config: edgeSink},
@@ -256,12 +270,21 @@ func TestTheCheckRefusesWhatAStartRefuses(t *testing.T) {
 			t.Parallel()
 			s := prepareSite(t, program, c)
 			before := s.files()
-			s.wantCheck(c.verdict == refused, "--strict")
+			out := s.wantCheck(c.verdict == refusedAnywhere, "--strict")
+			if c.verdict == refused && !strings.Contains(out, c.mention) {
+				t.Errorf("the check does not list %q:\n%s", c.mention, out)
+			}
 			if *weirtest.OlderProgram == "" {
 				s.wantCheck(c.verdict != starts, "--as-daemon")
 			}
 			if !maps.Equal(s.files(), before) || s.contacts.Load() > 0 {
 				t.Errorf("the check made %d connections, and changed %v to %v", s.contacts.Load(), before, s.files())
+			}
+			if c.verdict == refused {
+				s.shell("mkdir -p data", s.user) // as a package or an image does
+				s.wantCheck(false)
+				s.shell("echo 0123456789abcdef >data/instance", s.user) // as the first start does
+				s.wantCheck(true)
 			}
 			log, started := s.start()
 			if started != (c.verdict == starts) || !strings.Contains(log, c.mention) {

@@ -16,7 +16,6 @@ func (c *Config) checkFreshFirst(l *setting.Loader, s *Sink) {
 		l.Add(name, "cannot be used for sink %s, because %s: set fresh_first = false in its [sink.drain] section",
 			s.Name, why)
 	}
-	warn := func(what string) { l.Warn(l.Origin(name), name, what) }
 	switch {
 	case c.Drain.Check() != nil: // [drain] has been checked as a whole
 	case o.OrderKey != "":
@@ -26,31 +25,32 @@ func (c *Config) checkFreshFirst(l *setting.Loader, s *Sink) {
 	case s.preset() == httpsink.PresetLoki:
 		refuse("Loki refuses lines that are much older than the newest of their stream")
 	case c.OrderSetting(s) != "":
-		warn("has no effect on sink " + s.Name + " while " + c.OrderSetting(s) + " keeps its records in order")
-	default:
-		for _, what := range c.costsOfFreshFirst(s) {
-			warn(what)
-		}
+		l.Warn(l.Origin(name), name, "has no effect on sink "+s.Name+" while "+c.OrderSetting(s)+
+			" keeps its records in order")
+	case s.Type == "s3", s.Type == "clickhouse", s.preset() == httpsink.PresetClickHouse:
+		l.Warn(l.Origin(name), name, "lets a crash resend new records in another batch, which sink "+s.Name+
+			" then stores twice: deduplicate by record id when you read")
 	}
 }
 
-// costsOfFreshFirst returns a warning for each way in which the setting can harm or disappoint a sink.
-func (c *Config) costsOfFreshFirst(s *Sink) (all []string) {
-	if s.Type == "s3" || s.Type == "clickhouse" || s.preset() == httpsink.PresetClickHouse {
-		all = append(all, "lets a crash resend new records in another batch, which sink "+s.Name+" then stores twice: "+
-			"deduplicate by record id when you read")
+// freshFirstHints returns the ways in which fresh_first can harm or disappoint a sink.
+func (c *Config) freshFirstHints(s *Sink) (all []string) {
+	hasEffect := c.DrainOf(s).FreshFirst && c.OrderSetting(s) == ""
+	if !hasEffect {
+		return nil
 	}
+	name := s.drainKey("fresh_first")
 	const remedy = ": allow for up to four times the outage, or turn fresh_first off"
 	if c.DrainOf(s).MaxAge > 0 {
-		all = append(all, "makes the backlog of sink "+s.Name+" wait longer, so "+s.drainKey("max_age")+
+		all = append(all, name+" makes the backlog wait longer, so "+s.drainKey("max_age")+
 			" can drop records after the endpoint has recovered"+remedy)
 	}
 	if s.WhenFull == SkipOldest {
-		all = append(all, "lets the backlog of sink "+s.Name+" grow after the endpoint has recovered, so "+
+		all = append(all, name+" lets the backlog grow after the endpoint has recovered, so "+
 			"skip_oldest can discard records"+remedy)
 	}
 	if c.mixesMetricsWithOthers(s) {
-		all = append(all, "ends for sink "+s.Name+" once about 500 OTLP metrics requests lie among the new records, "+
+		all = append(all, name+" ends once about 500 OTLP metrics requests lie among the new records, "+
 			`because metrics keep their order: give them their own sink with paths = ["/v1/metrics"]`)
 	}
 	return all

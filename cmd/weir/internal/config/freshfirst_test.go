@@ -1,12 +1,8 @@
 package config
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/weir-agent/weir/internal/setting"
 )
 
 func TestFreshFirstIsRefusedWhereItWouldBreakAnOrder(t *testing.T) {
@@ -27,7 +23,7 @@ func TestFreshFirstIsRefusedWhereItWouldBreakAnOrder(t *testing.T) {
 	}
 }
 
-func TestTheCostsOfFreshFirstAreWarnedOf(t *testing.T) {
+func TestTheCostsOfFreshFirstAreHints(t *testing.T) {
 	const fresh, otlp = "drain.fresh_first = true\n", "source.otlp.listen = ['127.0.0.1:4318']\n"
 	const otlpSink = "[sink]\ntype = 'otlp'\notlp.url = 'http://127.0.0.1:1'\n"
 	for text, want := range map[string]string{
@@ -39,13 +35,13 @@ func TestTheCostsOfFreshFirstAreWarnedOf(t *testing.T) {
 		fresh + otlp + otlpSink:                                                                "give them their own sink",
 		fresh + otlp + otlpSink + "paths = ['/v1/logs', '/v1/traces']":                         "",
 	} {
-		file := filepath.Join(t.TempDir(), "weir.toml")
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		got := report(setting.Source{File: file})
+		cfg := mustLoadText(t, text)
+		got := strings.Join(cfg.Hints(cfg.AllSinks()[0]), "\n")
 		if strings.Contains(got, "fresh_first") != (want != "") || !strings.Contains(got, want) {
 			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+		if len(cfg.Warnings) > 0 {
+			t.Errorf("%q fails a strict check with %q", text, cfg.Warnings)
 		}
 	}
 }

@@ -10,9 +10,10 @@ import (
 // Hints returns the settings of s that are valid, but probably lose or misdirect records. The check, the log output
 // and the status show them. Like surprises, they fail neither config check --strict nor status --check.
 func (c *Config) Hints(s *Sink) (all []string) {
+	all = c.freshFirstHints(s)
 	o, isHTTP := s.byType[s.Type].Options.(*httpsink.Options)
 	if !isHTTP {
-		return nil
+		return all
 	}
 	if joinsRecords(o) && c.DrainOf(s).BatchRecords != 1 {
 		all = append(all, "sink.http.record joins the JSON records of a batch with no separator, and most servers "+

@@ -5,7 +5,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/internal/secret"
-	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/signing"
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
@@ -52,62 +51,32 @@ func (s signingSecrets) isAtHand() bool {
 	return err == nil && f.Close() == nil
 }
 
-// review returns the warnings for the secrets, or why they are invalid.
-func (s signingSecrets) review() ([]signing.Warning, error) {
+// hints returns the doubtful parts of valid secrets. Whatever opens the source or the sink reports invalid ones.
+func (s signingSecrets) hints(section string) (all []string) {
 	if !s.isAtHand() {
-		return nil, nil
+		return nil
 	}
 	text, err := s.from.Read()
 	if err != nil {
-		return nil, err
+		return nil
 	}
 	if _, err := signing.Parse(text, s.scheme); err != nil {
-		return nil, err
+		return nil
 	}
-	return signing.Review(text, s.scheme), nil
+	for _, w := range signing.Review(text, s.scheme) {
+		all = append(all, section+"."+signing.SettingOf(s.from)+": "+w.Text)
+	}
+	return all
 }
 
-// checkSigningSecrets warns of a source's secret file that is invalid, or that lets strangers in. Both fail config
-// check --strict. What does no harm is among the SourceHints.
-func (c *Config) checkSigningSecrets(loaders map[string]*setting.Loader) {
-	for _, in := range c.AllSources() {
-		secrets, verifies := in.verifier()
-		l := loaders[in.Name]
-		if !verifies || l == nil {
-			continue
-		}
-		key := "source.http." + signing.SettingOf(secrets.from)
-		warnings, err := secrets.review()
-		if err != nil && secrets.from.File != "" { // CI may set a variable to a placeholder
-			l.Warn(l.Origin(key), key, err.Error())
-		}
-		for _, w := range warnings {
-			if w.Guessable {
-				l.Warn(l.Origin(key), key, w.Text)
-			}
-		}
-	}
-}
-
-// signingSecretHints returns the warnings that checkSigningSecrets leaves out.
-func (s *Source) signingSecretHints() (all []string) {
+func (s *Source) signingSecretHints() []string {
 	secrets, _ := s.verifier()
-	warnings, _ := secrets.review() // checkSigningSecrets reports the error
-	for _, w := range warnings {
-		if !w.Guessable {
-			all = append(all, "source.http."+signing.SettingOf(secrets.from)+": "+w.Text)
-		}
-	}
-	return all
+	return secrets.hints("source.http")
 }
 
-func (s *Sink) signingSecretWarnings() (all []string) {
+func (s *Sink) signingSecretWarnings() []string {
 	secrets, _ := s.signer()
-	warnings, _ := secrets.review() // opening the sink reports the error
-	for _, text := range textsOf(warnings) {
-		all = append(all, "sink.http."+signing.SettingOf(secrets.from)+": "+text)
-	}
-	return all
+	return secrets.hints("sink.http")
 }
 
 func textsOf(warnings []signing.Warning) (texts []string) {

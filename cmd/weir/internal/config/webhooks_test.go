@@ -71,18 +71,18 @@ func TestASinkThatIsUnlikeTheProviderGetsAWarning(t *testing.T) {
 	wantWarning(t, "[source.http]\nlisten = '127.0.0.1:2'"+sink+serial, "")
 }
 
-func TestOnlyAHarmfulSecretFileFailsAStrictCheck(t *testing.T) {
+func TestNoSecretFileFailsAStrictCheck(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "secret")
 	secret := signing.NewSecret()
-	for _, c := range []struct{ setting, text, strict, printed string }{
+	for _, c := range []struct{ setting, text, invalid, printed string }{
 		{"signing_scheme = 'stripe'", secret, "", ""},
 		{"signing_header = 'X-Signature'", secret + "\n" + signing.NewSecret(), "", ""},
 		{"signing_scheme = 'stripe'", secret + " live", "", "source.http.signing_secret_file: line 1 has a word"},
 		{"signing_scheme = 'stripe'", `"` + secret + `"`, "", "has quotes"},
-		{"signing_scheme = 'github'", secret + "\nlive", "line 2 has what looks like a label", ""},
-		{"signing_scheme = 'github'", "#eu\n" + secret, "line 1 has what looks like a label", ""},
-		{"signing_scheme = 'github'", "Our shop:\n" + secret, "line 1 has what looks like a label", ""},
-		{"signing_scheme = 'github'", "GITHUB_WEBHOOK_SECRET\n" + secret, "line 1 has what looks like a label", ""},
+		{"signing_scheme = 'github'", secret + "\nlive", "", "line 2 has what looks like a label"},
+		{"signing_scheme = 'github'", "#eu\n" + secret, "", "line 1 has what looks like a label"},
+		{"signing_scheme = 'github'", "Our shop:\n" + secret, "", "line 1 has what looks like a label"},
+		{"signing_scheme = 'github'", "GITHUB_WEBHOOK_SECRET\n" + secret, "", "line 1 has what looks like a label"},
 		{"signing_scheme = 'github'", secret + "\nhunter2", "", "line 2 has what looks like a label"},
 		{"signing_scheme = 'github'", "x7Gk29a\n" + secret, "", "line 1 has what looks like a label"},
 		{"signing_scheme = 'github'", secret + "\ncorrect horse battery staple", "", "line 2 has what looks like"},
@@ -95,15 +95,11 @@ func TestOnlyAHarmfulSecretFileFailsAStrictCheck(t *testing.T) {
 		}
 		text := fmt.Sprintf("[sink]\ntype = 'discard'\n[source.http]\nlisten = '127.0.0.1:2'\nsigning_secret_file = %q\n%s",
 			file, c.setting)
-		if c.strict == "" {
-			wantWarning(t, text, c.printed)
-		}
+		wantWarning(t, text, c.printed)
 		cfg := mustLoadText(t, text)
-		if c.strict != "" && !strings.Contains(fmt.Sprint(cfg.Warnings), c.strict) {
-			t.Errorf("%+v: got %q", c, cfg.Warnings)
-		}
-		if watched := cfg.SecretFiles()[0]; c.strict == "" && watched.Validate() != nil {
-			t.Errorf("%+v: the daemon would call the file invalid: %v", c, watched.Validate())
+		err := cfg.SecretFiles()[0].Validate()
+		if (err == nil) != (c.invalid == "") || !strings.Contains(fmt.Sprint(err), c.invalid) {
+			t.Errorf("%+v: the daemon would say %v", c, err)
 		}
 	}
 }

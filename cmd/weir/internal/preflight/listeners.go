@@ -61,7 +61,7 @@ func (l *listeners) onEither(key, group string, addresses ...string) {
 
 func (l *listeners) onPath(key, path, group string) {
 	l.note(key, cmp.Or(
-		because(settings, unixsocket.CheckPath(path)),
+		because(thisMachine, unixsocket.CheckPath(path)), // the limit depends on the system
 		claim(l.paths, absolute(path), key),
 		l.dirWithParents(filepath.Dir(path), shared),
 		because(thisMachine, unixsocket.CheckLeftovers(path, unixsocket.AnyUser)),

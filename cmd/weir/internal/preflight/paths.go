@@ -128,8 +128,6 @@ func (c *checker) protected(path string, info fs.FileInfo, verdict error) *obsta
 		return nil
 	case c.ownerRepairs(path, info):
 		return &obstacle{thisUser, verdict}
-	case c.isInCheckout(path):
-		return &obstacle{thisMoment, modeErr}
 	}
 	return &obstacle{thisMachine, modeErr}
 }
@@ -137,14 +135,6 @@ func (c *checker) protected(path string, info fs.FileInfo, verdict error) *obsta
 // ownerRepairs reports whether a start by the owner of path corrects its mode.
 func (c *checker) ownerRepairs(path string, info fs.FileInfo) bool {
 	return ownership.CanRestrict(info) && c.own.Covers(path)
-}
-
-// isInCheckout reports whether path is relative to a working directory that is open to others, and in which no daemon
-// has run. CI systems give such modes to a whole checkout.
-func (c *checker) isInCheckout(path string) bool {
-	info, err := os.Stat(".")
-	isOpen := err == nil && ownership.CheckMode(".", info) != nil
-	return !filepath.IsAbs(path) && isOpen && isMissing(c.cfg.WAB.Dir)
 }
 
 // file checks a file that a start opens for writing, and creates if it is missing.

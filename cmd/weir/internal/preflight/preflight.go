@@ -6,7 +6,7 @@
 //
 //	cause        example                                                        certain
 //	settings     two sinks with one file                                        always
-//	thisMachine  a directory that others can write to; an invalid certificate   unless the daemon cannot live here
+//	thisMachine  a directory that others can write to; an invalid certificate   if weir has run here
 //	thisUser     another owner; permission denied                               never
 //	thisMoment   a missing file, credential, group or address                   never
 package preflight
@@ -69,6 +69,8 @@ type Result struct {
 	// OfOtherUser is like Possible, for owners and permissions. It is used instead if the data directory belongs to
 	// another user. That user evidently runs the daemon, so the remedies in these errors would do harm.
 	OfOtherUser []error
+	// HasRunHere is set if weir has used the data directory. Elsewhere, the files may only stand in for the daemon's.
+	HasRunHere bool
 }
 
 // checker is the state of one call of Run.
@@ -76,7 +78,6 @@ type checker struct {
 	cfg *config.Config
 	own ownfiles.Set
 
-	isElsewhere  bool // the data directory does not exist, and this user cannot create it
 	hasOtherUser bool // the data directory belongs to another user
 	result       Result
 }
@@ -106,7 +107,7 @@ func (c *checker) note(key string, o *obstacle) {
 		err = fmt.Errorf("%s: %w", key, err)
 	}
 	switch {
-	case o.cause == settings, o.cause == thisMachine && !c.isElsewhere:
+	case o.cause == settings, o.cause == thisMachine && c.result.HasRunHere:
 		c.result.Certain = append(c.result.Certain, err)
 	case o.cause == thisUser && c.hasOtherUser:
 		c.result.OfOtherUser = append(c.result.OfOtherUser, err)

@@ -2,7 +2,9 @@ package preflight
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,10 +25,9 @@ import (
 // checkDataDir also finds out whether this is the daemon's machine and user.
 func (c *checker) checkDataDir() {
 	dir := c.cfg.WAB.Dir
+	c.result.HasRunHere = hasBeenUsed(dir)
 	if isMissing(dir) {
-		o := c.creatable(dir)
-		c.isElsewhere = o != nil
-		c.note("wab.dir", o)
+		c.note("wab.dir", c.creatable(dir))
 		return
 	}
 	info, err := os.Stat(dir)
@@ -46,6 +47,13 @@ func (c *checker) checkDataDir() {
 			c.note("wab.dir", access(filepath.Join(dir, e.Name()), "read", unix.R_OK|unix.X_OK))
 		}
 	}
+}
+
+// hasBeenUsed looks for a file of the first start, because the package and the image bring an empty data directory to
+// CI too. A directory that is closed to this user is taken for the daemon's.
+func hasBeenUsed(dataDir string) bool {
+	_, err := os.Lstat(filepath.Join(dataDir, "instance"))
+	return err == nil || errors.Is(err, fs.ErrPermission)
 }
 
 // opens checks a directory inside the data directory, which must not be a link.
