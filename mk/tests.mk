@@ -127,8 +127,8 @@ clients: build ### build and test the clients whose toolchains are installed
 	clients/check.sh
 
 ##@ Tests with real servers (Debian, as root)
-.PHONY: test-system test-brokers test-servers test-smoke test-releases test-differential sinks-servers \
-	receivers-servers sources-programs faults-tools test-owed-weir test-owed-weida test-owed test-promises
+.PHONY: test-system test-brokers test-servers test-smoke test-releases test-differential test-exits \
+	sinks-servers receivers-servers sources-programs faults-tools test-owed-weir test-owed-weida test-owed test-promises
 
 test-system: sinks-servers sources-programs faults-tools ## run each suite that needs real servers or root, briefly
 	@CI=true $(MAKE) --no-print-directory -k test-brokers test-servers
@@ -167,10 +167,15 @@ test-releases: build test-differential ## run test-differential, and each releas
 	internal/test/released/examples.py $(if $(SHORT),$(firstword $(RELEASES)) $(lastword $(RELEASES)),$(RELEASES))
 	@.ci/passed internal/test/released/examples.py
 
-test-differential: sinks-servers receivers-servers ## compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
+test-differential: test-exits sinks-servers receivers-servers ## run test-exits, and compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
 	@CI=true $(call report,differential) $(TEST) -json -count=1 -parallel 4 -tags faults,servers \
 		./cmd/weir/e2e/destinations -run '^TestReleasesDeliverTheSame$$' \
 		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)'
+
+test-exits: ## compare the exit statuses of the previous release and this build (BEFORE, AFTER; SHORT=1: fewer drawn configurations)
+	@CI=true $(call report,exits) $(TEST) -json -count=1 -parallel 4 -tags faults \
+		./cmd/weir/e2e/combined -run '^TestReleasesExitTheSame$$' \
+		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)' $(if $(SHORT),-drawn 40)
 
 sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
 	.ci/install sinks

@@ -17,6 +17,8 @@
 //	release     the settings that the previous release lacks
 //	pairs       which features were active together
 //	shrink      the removal of steps from a plan that fails
+//	exits       the comparison of two releases' exit statuses: exitconfigs has the drawn and the documented
+//	            configurations, exitsandbox their surroundings, and exittrial the commands
 //
 // A seed fixes the plan, but not the scheduling of processes. The oracle must therefore hold for every schedule: a
 // step waits for a count or an observed state, and a deadline only catches a hang.

@@ -3,15 +3,11 @@
 package destinations
 
 import (
-	"archive/tar"
-	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
 	"path"
 	"regexp"
 	"slices"
@@ -20,7 +16,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/markdown"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
@@ -36,18 +32,12 @@ var hereDocument = regexp.MustCompile(`(?s)\.toml <<'?[A-Z]+'?\n(.*?)\n[A-Z]+\n`
 
 // documentedConfigurations returns those in the manual and the examples of a commit.
 func documentedConfigurations(t *testing.T, commit string) (all []configuration) {
-	archive, err := exec.Command("git", "-C", launchtest.Root(), "archive", commit, "docs/*.md", "deploy/examples/*.toml").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := tar.NewReader(bytes.NewReader(archive))
-	for file, err := files.Next(); err == nil; file, err = files.Next() {
-		content, _ := io.ReadAll(files) // it is in memory
+	for _, file := range weirtest.ManualOf(t, commit) {
 		var texts []string
-		if path.Ext(file.Name) == ".toml" {
-			texts = append(texts, string(content))
+		if path.Ext(file.Path) == ".toml" {
+			texts = append(texts, file.Text)
 		}
-		for _, block := range markdown.Blocks(string(content)) {
+		for _, block := range markdown.Blocks(file.Text) {
 			if block.Language == "toml" {
 				texts = append(texts, block.Text)
 			}
@@ -56,7 +46,7 @@ func documentedConfigurations(t *testing.T, commit string) (all []configuration)
 			}
 		}
 		for _, text := range texts {
-			c := configuration{name: path.Base(file.Name), text: text}
+			c := configuration{name: path.Base(file.Path), text: text}
 			if _, err := toml.Decode(text, &c.tables); err == nil { // otherwise a shell fills it in
 				all = append(all, c)
 			}

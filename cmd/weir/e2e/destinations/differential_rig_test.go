@@ -170,7 +170,8 @@ func (r *releaseRig) deliver(program, sink string, ask pairQuery) facts {
 		return st.Settled()
 	})
 	seen := slices.Concat(r.storing, r.deadLetters())
-	for _, command := range []string{"drain wait", "health"} {
+	// The strict wait would not end if a tailed line is unfinished. The first wait leaves it nothing else to wait for.
+	for _, command := range []string{"drain wait", "drain wait --strict --timeout 1ns", "status --check=warn", "health"} {
 		seen = append(seen, exitFact(command, r.weir.Command(strings.Fields(command)...)))
 	}
 	arrived := strings.FieldsFunc(ask(true), func(c rune) bool { return c == '\n' })
@@ -202,18 +203,20 @@ func exitFact(name string, cmd *exec.Cmd) string {
 	return fmt.Sprintf("exit %d: %s", cmd.ProcessState.ExitCode(), name)
 }
 
-// commandFacts returns the exit codes for each documented configuration, and for usual commands and mistakes.
-func commandFacts(t *testing.T, program string, documented []configuration) (seen facts) {
+// commandFacts returns the exit codes for usual commands and mistakes.
+func commandFacts(t *testing.T, program string) (seen facts) {
 	mistakes := []configuration{
 		{name: "an unknown key", text: "[wab]\nshard = 2"},
 		{name: "a sink without its type", text: "[sink.http]\nurl = 'http://127.0.0.1:1/'"},
 		{name: "a variable in a header", text: "[sink]\ntype = 'http'\n[sink.http]\nurl = 'http://127.0.0.1:1/'\nheaders.X-Key = '${KEY}'"},
 		{name: "no TOML", text: "sink: http"},
 	}
-	for _, c := range slices.Concat(documented, mistakes) {
-		check := exec.Command(program, "config", "check", "--config", sinktest.File(t, c.text))
-		check.Dir = t.TempDir()
-		seen = append(seen, exitFact("config check of "+c.name, check))
+	for _, c := range mistakes {
+		for _, strict := range []string{"--strict=false", "--strict"} {
+			check := exec.Command(program, "config", "check", strict, "--config", sinktest.File(t, c.text))
+			check.Dir = t.TempDir()
+			seen = append(seen, exitFact("config check "+strict+" of "+c.name, check))
+		}
 	}
 	w := launchtest.NewWeir(t, t.TempDir()+"/data", "WEIR_CONNECT_RETRY=0")
 	w.Program = program

@@ -38,7 +38,7 @@ func TestReleasesDeliverTheSame(t *testing.T) {
 
 	t.Run("commands", func(t *testing.T) {
 		t.Parallel()
-		c.compare(t, commandFacts(t, c.before, documented), commandFacts(t, c.after, documented))
+		c.compare(t, commandFacts(t, c.before), commandFacts(t, c.after))
 	})
 	for _, sink := range pairSinks {
 		t.Run("table/"+sink.title, func(t *testing.T) {
