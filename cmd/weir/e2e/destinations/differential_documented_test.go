@@ -129,8 +129,13 @@ func documentedSink(title, kind string, section map[string]any) pairSink {
 			sink.format, sink.paths = row.format, row.paths
 		}
 	}
+	answers := standIn(cmp.Or(preset, kind))
+	statuses, _ := section["status"].(map[string]any)
+	if statuses["4xx"] == "retry" { // no rejection would become final, so the run would not end
+		answers = standIn("accepting")
+	}
 	sink.start = func(t *testing.T) (string, pairQuery) {
-		server := httptest.NewServer(standIn(cmp.Or(preset, kind)))
+		server := httptest.NewServer(answers)
 		t.Cleanup(server.Close)
 		if section["token_file"] != nil {
 			section["token_file"] = sinktest.File(t, "secret")
@@ -149,7 +154,7 @@ func documentedSink(title, kind string, section map[string]any) pairSink {
 // unwanted marks the records that a user's own endpoint rejects.
 const unwanted = "unwanted"
 
-// standIn answers as a kind of server does on success.
+// standIn answers as a kind of server does on success. An unknown kind accepts everything.
 func standIn(kind string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, _ := readAndKeepBody(r) // the recorder reports an error
