@@ -73,7 +73,14 @@ func (w *pending) usage() (u usage) {
 
 // canAdmit reports whether the window has space for another batch. It has space for the usual number, and as much
 // again for records on their way to the dead-letter store. It takes more only to have something to send.
+//
+// Invariant: the batch that would move the cursor can always be admitted. Once the cursor has reached the end of what
+// was read, the window has only records that another reader has admitted ahead. They may be unable to leave until the
+// cursor moves, so no limit may count them against that batch. The window exceeds its limits by one batch at most.
 func (w *pending) canAdmit() bool {
+	if w.tracker.AwaitsBatch() {
+		return true
+	}
 	u, usual, batch := w.usage(), w.router.UsualBatches, w.router.Batch
 	storeLags := u.letters.Records >= usual*batch.Records || u.letters.Bytes >= usual*batch.Bytes
 	switch {
@@ -145,6 +152,17 @@ func (w *pending) admitAhead(found source.List) {
 	batch := new(window.Batch)
 	batch.Charge(found.Size().Bytes)
 	w.enqueue(&subBatch{List: w.keys.Track(found, time.Now()), batch: batch, lane: l})
+}
+
+// futureRanges returns the acknowledged ranges as they will be once the records that were admitted ahead are delivered.
+func (w *pending) futureRanges() tally.Ranges {
+	all := w.tracker.Acked()
+	for _, p := range w.outbox.all {
+		if !w.tracker.HasRead(p.Start()) {
+			all.Add(p.Spans...)
+		}
+	}
+	return all
 }
 
 // admittedAhead returns the records of b that are in the outbox already. It acknowledges what the batcher has skipped

@@ -53,11 +53,15 @@ func (k *keyCounter) busy(slowBefore time.Time) map[order.ID]bool {
 		maps.Copy(inStore, w.retries.KeysInStore(l.ID(), keys))
 	}
 	busy := c.census.Busy(source.Earlier(w.tracker.Read(), w.tracker.Horizon()), inStore)
+	// A record that ended up beyond the horizon could not be sent, and would only take the place of a batch.
+	ranges := w.futureRanges()
 	for _, first := range c.firsts {
 		key := first.Keys[0]
+		isQuiet := busy != nil && !busy[key]
 		isFirstOfAll := !inStore[key] && !w.keys.Has(key) && !w.tracker.IsAcked(first.Start())
-		if busy != nil && !busy[key] && isFirstOfAll && w.tracker.Holes() < window.MaxHoles/2 {
+		if isQuiet && isFirstOfAll && len(ranges) < window.MaxHoles/2 {
 			w.admitAhead(first)
+			ranges.Add(first.Spans...)
 		}
 	}
 	c.firsts = nil

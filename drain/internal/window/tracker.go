@@ -43,6 +43,9 @@ func (t *Tracker) Read() wab.Position { return t.read }
 // HasRead reports whether a position is before Read.
 func (t *Tracker) HasRead(at wab.Position) bool { return at.Before(t.read) }
 
+// AwaitsBatch reports whether only the next batch can move the cursor.
+func (t *Tracker) AwaitsBatch() bool { return !t.HasRead(t.cursor) }
+
 // IsAcked reports whether a record at or after the cursor is acknowledged.
 func (t *Tracker) IsAcked(at wab.Position) bool { return t.acked.Has(at) }
 
