@@ -40,6 +40,10 @@ type simResult struct {
 	requests float64 // for each 100 records that arrived
 	refusals float64 // those of the requests that failed
 	share    float64 // of the endpoint's capacity, in percent
+
+	// Of the requests of the endpoint's other users:
+	othersWait   float64 // the median, in seconds
+	othersErrors float64 // in percent
 }
 
 type resultColumn struct {
@@ -53,6 +57,8 @@ var resultColumns = []resultColumn{
 	{name: "requests per 100 records", of: func(r simResult) float64 { return r.requests }},
 	{name: "refusals per 100 records", of: func(r simResult) float64 { return r.refusals }},
 	{name: "share of capacity in %", of: func(r simResult) float64 { return r.share }, higherIsBetter: true},
+	{name: "others' wait in s", of: func(r simResult) float64 { return r.othersWait }},
+	{name: "others' errors in %", of: func(r simResult) float64 { return r.othersErrors }},
 }
 
 // resultOf counts the requests that arrived from the given time on.
@@ -223,7 +229,7 @@ func sampleOf(t *testing.T, index, n int) {
 }
 
 func TestATenthBeyondTheQuartileIsARegression(t *testing.T) {
-	row := []string{"19 20 22", "100 100 100", "0", "88 90 91"}
+	row := []string{"19 20 22", "100 100 100", "0", "88 90 91", "0", "0"}
 	usual := simResult{seconds: 20, requests: 100, share: 90}
 	for _, tc := range []struct {
 		got   simResult

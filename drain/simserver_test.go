@@ -16,6 +16,8 @@ type simServer struct {
 	work    time.Duration // for each record
 	spread  float64       // of the logarithm of that time
 	gateway time.Duration // 0 waits for ever
+	// A request that has found no worker after poolTimeout gets 500, and is not worked on.
+	poolTimeout time.Duration
 	// Without workers, every request slows down once more than thrashes run, or fails once more than
 	// refuses do. Beyond crashes, the server is gone for three seconds.
 	thrashes, refuses, crashes int
@@ -79,6 +81,9 @@ func (v *simServer) serve(random *rand.Rand, records int, latency time.Duration)
 		v.free = make([]time.Time, v.workers)
 	}
 	i := slices.Index(v.free, slices.MinFunc(v.free, time.Time.Compare))
+	if v.poolTimeout > 0 && v.free[i].Sub(now) > v.poolTimeout {
+		return v.poolTimeout, &sim500
+	}
 	if v.free[i].After(now) {
 		took += v.free[i].Sub(now)
 	}
