@@ -17,6 +17,8 @@ var (
 	// credentialName matches the headers with which a reader could pose as the sender.
 	credentialName = regexp.MustCompile(`auth|key|token|secret|password|sig|hmac|` +
 		`jwt|assertion|oidc|saml|cookie|credential`)
+	// senderCredential matches those of them that can be nothing else.
+	senderCredential = regexp.MustCompile(`authorization|api[-_]?key|token|secret|password|signature|hmac`)
 	// identityName matches the other headers in which an authenticating proxy vouches for a user.
 	identityName = regexp.MustCompile(`^(?:cf-access-|x-amzn-ava-|x-ms-client-principal|x-pomerium-claim-|` +
 		`tailscale-user-|.*user-?info$|` +
@@ -102,7 +104,7 @@ func (r *Request) MarkListed(names []string) {
 	}
 }
 
-// isNeverArchived includes Authorization, which users list only to have it forwarded.
+// isNeverArchived includes the sender's own credentials, which users list to have them forwarded.
 func isNeverArchived(name string) bool {
-	return name == "Authorization" || strings.HasPrefix(name, "X-Weir-")
+	return senderCredential.MatchString(strings.ToLower(name)) || strings.HasPrefix(name, "X-Weir-")
 }

@@ -23,7 +23,7 @@ func TestAFileHasAProxysCredentialsOnlyIfTheyAreListed(t *testing.T) {
 	sent := http.Header{
 		"Authorization": {"Bearer s3"}, "Cf-Access-Jwt-Assertion": {"s3"}, "X-Original-Uri": {"/in?token=s3"},
 		"X-Event-Key": {"repo:push"}, "X-Tenant-Key": {"acme"}, "User-Agent": {""},
-		"X-Weir-Listed": {"Cf-Access-Jwt-Assertion"},
+		"X-Weir-Listed": {"Cf-Access-Jwt-Assertion"}, "X-Api-Key": {"s3"},
 	}
 	secret := signing.NewSecret()
 	signer, err := signing.Parse(secret, signing.Named("github"))
@@ -33,7 +33,7 @@ func TestAFileHasAProxysCredentialsOnlyIfTheyAreListed(t *testing.T) {
 	signer.Sign(sent, "", time.Now(), []byte("{}"))
 	for listed, want := range map[string]map[string]string{
 		"": {"x-event-key": "repo:push", "x-original-uri": "/in"},
-		"'cf-access-jwt-assertion', 'X-Original-URI', 'X-Tenant-Key', 'Authorization'": {
+		"'cf-access-jwt-assertion', 'X-Original-URI', 'X-Tenant-Key', 'Authorization', 'X-Api-Key', 'X-Hub-Signature-256'": {
 			"cf-access-jwt-assertion": "s3", "x-original-uri": "/in?token=s3", "x-tenant-key": "acme",
 		},
 	} {
