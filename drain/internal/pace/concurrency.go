@@ -2,7 +2,6 @@ package pace
 
 import (
 	"math"
-	"slices"
 	"time"
 )
 
@@ -11,49 +10,64 @@ import (
 // queue raises it, and so do errors that come from overload. Distance and random errors are in both
 // costs, and cancel out.
 //
-// An endpoint can also become slower for its own reasons. Fewer calls would then only delay records. The two cases
-// differ in one way: a queue makes the cost depend on the load, which is the number of calls in flight. So a higher
-// cost is never blamed on the concurrency for long without a comparison of two loads. The falling phase makes that
-// comparison, unless the traffic has already done so (see compareLoads).
+// A cut that does not lower the cost has two explanations: a slower endpoint, or the queue of other senders. One sender
+// cannot tell them apart, so while the baseline does not explain the cost, it is in doubt and spares the endpoint. Only
+// a trial then raises the concurrency, and only as far as the input needs. The doubt ends at the next joint cut, which
+// all senders with a backlog make at the same time of the wall clock.
 //
 // The concurrency changes at the end of a round of answers:
 //
-//	phase     the cost in this round                        the concurrency     next phase
-//	rising    is as low as unloaded                         doubles             rising
-//	rising    is higher                                     halves              falling
-//	steady    is about what is allowed                      moves toward that   steady
-//	steady    has been low for some rounds                  doubles             rising
-//	steady    has been high for many rounds, or deep cuts   halves              falling
-//	falling   has fallen with the load                      halves              falling
-//	falling   has not, and is close to unloaded             doubles             steady
-//	falling   has not, and is well above unloaded           at least doubles    rising
+//	phase       the cost in this round                        the concurrency       next phase
+//	rising      is as low as unloaded                         doubles               rising
+//	rising      is higher                                     halves                falling
+//	steady      is about what is allowed                      moves toward that     steady
+//	steady      has been low for some rounds                  doubles               rising
+//	steady      has been high for many rounds, or deep cuts   halves                falling
+//	falling     has fallen with the load                      halves                falling
+//	falling     has not                                       doubles               steady
+//	these       would allow a rise, but is in doubt           stays                 holding
+//	holding     has risen                                     halves                falling
+//	holding     is no longer in doubt                         stays                 steady
+//	any other   leaves the input too few calls (wantsTrial)   follows the input     trying
+//	trying      is the same, and calls wait                   follows the input     trying
+//	trying      is the same, and no call waits                stays                 holding
+//	trying      has risen, or fallen but is in doubt          returns               falling
+//	trying      has fallen, and is not in doubt               doubles               rising
+//	any         (the time of a joint cut has come)            falls to a quarter    measuring
+//	measuring   is still falling, or above the baseline       falls, to the floor   measuring
+//	measuring   confirms the baseline                         returns               steady
+//	measuring   stays above it at the floor, but is short     doubles               rising
+//	measuring   stays above it at the floor                   stays                 steady
 //
-// Each round of falling measures the unloaded cost anew.
+// Each round of falling or measuring measures the unloaded cost anew.
 type concurrency struct {
 	calls    float64
+	floor    float64 // Limits.MinConcurrency, or 1
 	phase    phase
 	round    round
-	unloaded float64     // the cost of a request, in seconds
+	unloaded float64     // the cost of a request without this sender's queue, in seconds
 	previous measurement // of the last round
-	byLoad   slowCalls   // since the cost was last as allowed
 	cutAfter uint64      // the last call that started before a timeout halved the concurrency
+
+	baseline baseline
+	inDoubt  bool // the baseline has not explained the last round
+	clock    jointClock
+	input    input
 
 	// In the steady phase:
 	low  int     // rounds in a row without a queue
 	high int     // rounds with a queue
 	cut  float64 // the share of the concurrency that cuts have taken, less what has been added since
 
-	// In the falling phase:
-	halvings int
-	uncut    float64 // the concurrency before the first
+	uncut measurement // in the measuring phase, the concurrency and the cost before it
+	trial trial
 
-	// Some servers crash without slowing down first. After an outage that followed a rise, the concurrency
+	// Some servers crash or time out without slowing down first. If that follows a rise, the concurrency
 	// stays for a while at what the server had survived.
-	survived    float64
-	ceiling     float64
-	ceilingTill time.Time
-	ceilingFor  time.Duration
-	suspectDown bool // a call was Down, and none has been answered since
+	survived     float64
+	afterCrash   ceiling
+	afterTimeout ceiling
+	suspectDown  bool // a call was Down, and none has been answered since
 }
 
 type phase uint8
@@ -62,6 +76,9 @@ const (
 	rising phase = iota
 	steady
 	falling
+	holding
+	trying
+	measuring
 )
 
 const (
@@ -71,62 +88,45 @@ const (
 	// busy. Times below the slack are decided by the scheduler, not by the endpoint.
 	slowdown = 1.3
 	slack    = 0.002
-	// A round has roundAnswers, or leastAnswers if they agree closely, and never fewer than the concurrency.
-	roundAnswers = 24
-	leastAnswers = 8
 	// The steady phase ends after lowRounds without a queue, or highRounds with one.
 	lowRounds  = 6
 	highRounds = 16
 	// deepCut is how much of the concurrency the steady phase may take before it checks that this helps.
 	deepCut = 0.4
-	// slowdownGrowth is the factor for an endpoint that has become slower, which needs more calls for the same rate.
-	slowdownGrowth = 4
-	// A ceiling holds four times as long as the one before it, within these bounds.
-	shortestCeiling = 5 * time.Second
-	longestCeiling  = 5 * time.Minute
+	// jointCut is the share of the concurrency that a joint cut leaves.
+	jointCut = 0.25
+	// shortWait, in seconds, is a latency that would do little harm even if it were all queue, and doubled.
+	shortWait = 0.45
 )
-
-// round is the answers to the calls that started at the present concurrency.
-type round struct {
-	after        uint64 // the last call of earlier rounds
-	wanted       bool   // the concurrency has held a call back
-	answers      int
-	loads        int      // the sum of Permit.load
-	loadsByCost  float64  // the same, each multiplied by its cost
-	sum, squares float64  // of the costs
-	failed       []uint64 // the calls whose cost no answer has taken on yet
-	slowest      time.Duration
-}
-
-// cost returns the mean cost, and by how much chance may have moved it: two standard errors.
-func (r *round) cost() (mean, margin float64) {
-	n := float64(r.answers)
-	mean = r.sum / n
-	variance := max(r.squares/n-mean*mean, 0)
-	return mean, 2 * math.Sqrt(variance/n)
-}
-
-// load returns the mean number of calls in flight.
-func (r *round) load() float64 { return float64(r.loads) / float64(r.answers) }
-
-// busyLoad is like load, but disregards the quick calls from before a slowdown.
-func (r *round) busyLoad() float64 {
-	if r.sum == 0 {
-		return r.load()
-	}
-	return r.loadsByCost / r.sum
-}
 
 type measurement struct{ load, cost float64 }
 
-func newConcurrency() concurrency {
-	return concurrency{calls: firstConcurrency, survived: firstConcurrency, unloaded: math.Inf(1)}
+// timeout is how long an answer may take.
+type timeout struct {
+	after  time.Duration
+	wasMet bool // a request has timed out lately
+}
+
+func newConcurrency(floor int) concurrency {
+	first := float64(max(floor, firstConcurrency))
+	return concurrency{
+		calls:        first,
+		floor:        float64(max(floor, 1)),
+		survived:     first,
+		unloaded:     math.Inf(1),
+		baseline:     newBaseline(),
+		trial:        newTrial(),
+		afterCrash:   ceiling{cooldown: cooldown{shortest: 5 * time.Second, longest: 5 * time.Minute}},
+		afterTimeout: ceiling{cooldown: cooldown{shortest: 15 * time.Minute, longest: 4 * time.Hour}},
+	}
 }
 
 func (l *concurrency) limit() int { return int(l.calls) }
 
-// allowed returns the highest cost that does not count as a queue.
-func (l *concurrency) allowed() float64 { return slowdown*l.unloaded + slack }
+// allowedFor returns the highest cost that does not count as a queue.
+func allowedFor(unloaded float64) float64 { return slowdown*unloaded + slack }
+
+func (l *concurrency) allowed() float64 { return allowedFor(l.unloaded) }
 
 // begin starts a round after the call with the number started.
 func (l *concurrency) begin(next phase, calls float64, started uint64) {
@@ -135,93 +135,111 @@ func (l *concurrency) begin(next phase, calls float64, started uint64) {
 		l.high = 0
 		l.cut = 0
 	}
-	if next != falling {
-		l.halvings = 0
-		l.uncut = 0
-	}
 	l.phase = next
 	l.calls = min(max(calls, 1), mostConcurrency)
 	l.round = round{after: started}
 }
 
 // answered notes a call whose requests took each, and reports whether the round is complete.
-func (l *concurrency) answered(t *Permit, requests int, each time.Duration) bool {
+func (l *concurrency) answered(t *Permit, requests int, each time.Duration, now time.Time) bool {
 	l.suspectDown = false
-	r := &l.round
-	if t.Number <= r.after {
+	l.input.answered(t, now)
+	if t.Number <= l.round.after {
 		return false
 	}
-	// Failures come back sooner than answers. Those of later calls would make a higher concurrency look costly.
-	failures := len(r.failed)
-	r.failed = slices.DeleteFunc(r.failed, func(n uint64) bool { return n < t.Number })
-	failures -= len(r.failed)
-	cost := each.Seconds() * float64(requests+failures) / float64(requests)
-	r.answers++
-	r.loads += t.load
-	r.loadsByCost += float64(t.load) * cost
-	r.sum += cost
-	r.squares += cost * cost
-	r.slowest = max(r.slowest, each)
+	l.round.add(t, requests, each)
+	return l.roundIsComplete(now)
+}
 
+func (l *concurrency) roundIsComplete(now time.Time) bool {
+	r := &l.round
 	mean, margin := r.cost()
-	if r.answers < l.limit() {
+	hasSeveral := r.answers >= leastAnswers
+	switch {
+	case l.phase == trying && hasSeveral && l.trial.costRose(r):
+		return true
+	case r.answers < l.limit():
 		// At an endpoint that has lost most of its capacity, that many answers would take minutes.
 		return r.answers >= roundAnswers && mean-margin > 2*l.allowed()
+	case l.phase == rising, l.phase == trying, r.isEnough():
+		return true
+	case l.phase == measuring:
+		return hasSeveral && mean <= allowedFor(l.baseline.costOf(&r.sample))
 	}
-	precise := r.answers >= leastAnswers && margin <= mean/10
-	cutIsUseless := l.phase == falling && r.answers >= leastAnswers && mean-margin > max(0.75*l.previous.cost, l.allowed())
-	return l.phase == rising || precise || cutIsUseless || r.answers >= roundAnswers
+	cutIsUseless := l.phase == falling && hasSeveral && mean-margin > max(0.75*l.previous.cost, l.allowed())
+	trialIsUrgent := r.wanted && l.mayBeSlower() && l.wantsTrial(l.phase, l.calls, now)
+	return cutIsUseless || trialIsUrgent
 }
 
-func (l *concurrency) failed(number uint64) {
-	if number > l.round.after && len(l.round.failed) < mostConcurrency {
-		l.round.failed = append(l.round.failed, number)
+func (l *concurrency) failed(number uint64, took time.Duration) {
+	r := &l.round
+	if number > r.after && len(r.failed) < mostConcurrency {
+		r.failed = append(r.failed, number)
+		r.slowestFailure = max(r.slowestFailure, took)
 	}
 }
 
-// endRound follows the table. timeout is how long an answer may take.
-func (l *concurrency) endRound(started uint64, timeout time.Duration, now time.Time) {
-	next, factor := l.decide()
+// endRound follows the table.
+func (l *concurrency) endRound(started uint64, limit timeout, now time.Time) {
+	r := &l.round
+	l.baseline.note(r.sample)
+	l.inDoubt = !l.baseline.explains(r)
+	most := max(l.calls, l.most(limit, now))
+	mayTry := l.mayBeSlower() && most >= l.calls+1
+
+	next, factor := l.decide(now)
 	calls := l.calls * factor
-	if factor > 1 {
-		calls = max(l.calls, min(calls, l.most(timeout, now)))
-	}
 	if next == falling {
-		l.uncut = max(l.uncut, l.calls)
-		l.halvings++
-		calls = min(calls, math.Ceil(0.7*l.round.busyLoad())) // a cut of unused calls would show nothing
+		calls = min(calls, math.Ceil(0.7*r.busyLoad())) // a cut of unused calls would show nothing
 	}
-	l.previous.load = l.round.load()
-	l.previous.cost, _ = l.round.cost()
+	if mayTry && l.wantsTrial(next, calls, now) {
+		l.trial.begin(r, min(calls, l.calls), l.input.hasBacklog(now))
+		l.unloaded = r.busyCost()
+		next = trying
+	}
+	if next == trying {
+		calls = l.trial.next(r, l.calls, l.input.needs(r), now)
+	}
+	calls = min(calls, most)
+	calls = max(calls, l.afterCrash.limit(l.floor, now))
+
+	l.previous.load = r.load()
+	l.previous.cost, _ = r.cost()
 	l.survived = l.calls
 	l.begin(next, calls, started)
 }
 
 // decide returns the next phase, and the factor for the concurrency.
-func (l *concurrency) decide() (phase, float64) {
-	mean, margin := l.round.cost()
-	if l.phase == falling {
-		return l.decideFalling(mean, margin)
+func (l *concurrency) decide(now time.Time) (phase, float64) {
+	switch l.phase {
+	case falling:
+		return l.decideFalling()
+	case trying:
+		return l.decideTrying(now)
+	case measuring:
+		return l.decideMeasuring(now)
 	}
+	mean, margin := l.round.cost()
 	l.unloaded = min(l.unloaded, mean+margin)
 	allowed := l.allowed()
-	if mean <= allowed {
-		l.byLoad.forget()
-	}
-	// At a low concurrency, a round with fewer calls would take very long, and more calls can do little harm.
-	exceedsAnyQueue := l.limit() <= 2*firstConcurrency && mean > max(l.calls, firstConcurrency)*allowed
+	hasLongQueue := mean-margin > 2*allowed && !l.round.stillHasCheapQuarter(allowed)
 	switch {
-	case !l.round.wanted && mean-margin <= 2*allowed:
+	case l.isOverloaded():
+		return falling, 0.5
+	case !l.round.wanted && !hasLongQueue:
 		return l.phase, 1 // there was too little to send to learn anything
-	case exceedsAnyQueue && l.round.wanted:
-		l.unloaded = l.round.slowest.Seconds() // the mean may include answers from before the change
-		return rising, slowdownGrowth
 	case !l.round.wanted:
 		return falling, 0.5
+	case l.inDoubt && mean <= allowed:
+		return holding, 1
 	case l.phase == steady:
 		return l.decideSteady(mean, allowed)
 	case mean-margin > allowed:
 		return falling, 0.5
+	case l.inDoubt:
+		return holding, 1
+	case l.phase == holding:
+		return steady, 1
 	}
 	return rising, 2
 }
@@ -245,81 +263,169 @@ func (l *concurrency) decideSteady(mean, allowed float64) (phase, float64) {
 	return steady, max(factor, 0.7)
 }
 
-func (l *concurrency) decideFalling(mean, margin float64) (phase, float64) {
-	isSlower := mean-margin > l.allowed()
-	l.unloaded = mean + margin
-	l.byLoad.forget()
-
-	helped := mean+margin+slack < 0.6*l.previous.cost
-	if isSlower {
-		// A queue would have shrunk with the load. Half of that suffices, since the endpoint may still be slowing down.
-		shrunk := min(max(l.round.load()/l.previous.load, 0.5), 0.75)
-		helped = mean+margin < (1+shrunk)/2*l.previous.cost
+// cutHasHelped reports whether the cost has fallen with the load.
+func (l *concurrency) cutHasHelped() bool {
+	mean, margin := l.round.cost()
+	if mean-margin <= l.allowed() {
+		return mean+margin+slack < 0.6*l.previous.cost
 	}
+	// A queue would have shrunk with the load. Half of that suffices, since the endpoint may still be slowing down.
+	shrunk := min(max(l.round.load()/l.previous.load, 0.5), 0.75)
+	return mean+margin < (1+shrunk)/2*l.previous.cost
+}
+
+func (l *concurrency) isAtFloor() bool { return l.limit() <= int(l.floor) }
+
+func (l *concurrency) decideFalling() (phase, float64) {
+	helped := l.cutHasHelped()
+	mean, margin := l.round.cost()
+	l.unloaded = mean + margin
 	switch {
-	case helped && l.limit() == 1:
-		return steady, 1
-	case helped:
+	case helped && !l.isAtFloor(), l.isOverloaded():
 		return falling, 0.5
-	case isSlower && l.halvings == 1:
-		return rising, slowdownGrowth
-	case isSlower:
-		return rising, 2
+	case l.inDoubt:
+		return holding, 1
+	case helped:
+		return steady, 1
 	}
 	return steady, 2
 }
 
-// compareLoads notes the answer to a call, and undoes any cut if the load does not matter.
-//
-// When an endpoint with spare capacity slows down, calls pile up, so they start with every load from the old one
-// to the concurrency. If the first ones are as slow as the last, there is no queue. That is known a whole round
-// before a cut would show it, and a round can take many seconds.
-func (l *concurrency) compareLoads(t *Permit, each time.Duration, started uint64, timeout time.Duration, now time.Time) {
-	// A round with a cut is soon over after a smaller rise, which a short queue can also explain.
-	isMuchSlower := each.Seconds() > slowdownGrowth*l.allowed()
-	if !isMuchSlower || !l.byLoad.note(t.load, slowCall{cost: each.Seconds(), started: t.Started}) {
-		return
+// isOverloaded reports whether requests wait and then fail. A pool with a timeout limits their time, so a longer queue
+// hardly shows in the cost.
+func (l *concurrency) isOverloaded() bool {
+	return l.inDoubt && l.round.slowestFailure.Seconds() > l.baseline.bound(&l.round)
+}
+
+// mayBeSlower reports whether the cost has risen, and nothing shows a queue.
+func (l *concurrency) mayBeSlower() bool {
+	r := &l.round
+	hadQueue := l.phase == falling && l.cutHasHelped()
+	if l.phase == trying || hadQueue || l.isOverloaded() {
+		return false
 	}
-	peak := l.byLoad.peak()
-	light, heavy := l.byLoad.upTo(peak/2), l.byLoad.upTo(peak)
-	// A server that shares its time among requests slows the first of a burst down as much as the last.
-	cameGradually := heavy.started.Sub(light.started).Seconds() > l.unloaded
-	// Some servers slow every request down under load, but one worker with a queue would do no worse than this.
-	exceedsAnyQueue := light.cost > float64(peak)*l.allowed()
-	loadMatters := light.cost < 0.75*heavy.cost
-	if peak < firstConcurrency || !cameGradually || !exceedsAnyQueue || loadMatters {
-		return
+	mean, _ := r.cost()
+	threshold := l.baseline.bound(r)
+	if r.hasCheapQuarter(allowedFor(l.baseline.costOf(&r.sample))) {
+		threshold *= 2 // those answers are either from before a large change, or the first of each burst
 	}
-	calls := max(l.calls, l.uncut)
-	if l.round.wanted || l.phase == falling {
-		growth := min(slowdownGrowth, timeout.Seconds()*2/3/heavy.cost)
-		calls = max(calls, l.belowCeiling(growth*float64(peak), now))
+	roseInThisRound := mean > l.allowed() && r.busyCost() > threshold
+	return l.inDoubt || roseInThisRound
+}
+
+// wantsTrial reports whether a trial should replace that phase and concurrency, for an endpoint that may be slower.
+func (l *concurrency) wantsTrial(next phase, calls float64, now time.Time) bool {
+	r := &l.round
+	suffices := calls >= trialBelow*l.input.needs(r)
+	if suffices || l.trial.cooldown.active(now) {
+		return false
 	}
-	l.unloaded = heavy.cost
-	l.byLoad.forget()
-	l.begin(rising, calls, started)
+	if l.phase == measuring { // other senders may still be measuring
+		return next == steady && !l.trial.cooldown.isRecent(now)
+	}
+	queueIsLikely := l.input.hasBacklog(now) || r.busyCost() > l.baseline.costOf(&r.sample)+longWait
+	cutHasFailed := next == holding
+	return cutHasFailed || !queueIsLikely
+}
+
+func (l *concurrency) decideTrying(now time.Time) (phase, float64) {
+	r := &l.round
+	undo := min(l.trial.fallback/l.calls, 1)
+	switch {
+	case l.trial.costRose(r), l.isOverloaded():
+		l.trial.fail(r.slowest, now)
+		return falling, undo
+	case l.trial.costFell(r) && l.inDoubt:
+		return falling, undo
+	case l.trial.costFell(r):
+		return rising, 2
+	case !r.wanted:
+		return holding, 1
+	}
+	return trying, 1
+}
+
+// cutJointly begins the measuring phase if its time has come.
+func (l *concurrency) cutJointly(started uint64, now time.Time) {
+	isDue := l.clock.ticks(l.baseline.period(), now.Round(0), now)
+	switch {
+	case !isDue, l.phase == measuring, l.baseline.isUndisputed():
+	case l.input.hasBacklog(now):
+		l.uncut = measurement{load: l.calls, cost: l.previous.cost}
+		calls := min(l.calls, l.floor)
+		if !l.inDoubt {
+			calls = max(calls, jointCut*l.calls)
+		}
+		l.begin(measuring, calls, started)
+	case l.inDoubt && l.phase == holding:
+		// This sender keeps up, so it need not cut. If others do, the baseline falls again with their queue.
+		l.baseline.raise(now)
+	}
+}
+
+func (l *concurrency) decideMeasuring(now time.Time) (phase, float64) {
+	mean, margin := l.round.cost()
+	l.unloaded = mean + margin
+	queueShrinks := mean+margin+slack < l.previous.cost/2
+	switch {
+	case queueShrinks && !l.isAtFloor():
+		return measuring, 0.5
+	case l.baseline.confirm(&l.round, now):
+		withoutQueue := l.uncut.load * min((l.unloaded+slack)/l.uncut.cost, 1)
+		return steady, max(withoutQueue/l.calls, 1)
+	case queueShrinks, !l.isAtFloor():
+		return measuring, jointCut
+	case l.inDoubt:
+		l.baseline.raise(now)
+		l.baseline.note(l.round.sample)
+	}
+	// The cost may still be the queue of senders whose clocks differ. Only a slow rise keeps that queue from growing.
+	if l.round.latency() <= shortWait {
+		return rising, 2
+	}
+	return steady, 1
 }
 
 // most returns how far the concurrency may rise after this round.
-func (l *concurrency) most(timeout time.Duration, now time.Time) float64 {
+func (l *concurrency) most(limit timeout, now time.Time) float64 {
+	r, calls := &l.round, float64(l.limit())
 	// At worst, the added calls only wait in a queue. They must not wait into their timeout.
-	room := (timeout * 2 / 3).Seconds() / max(l.round.slowest.Seconds(), slack)
-	return l.belowCeiling(float64(l.limit())*room, now)
-}
+	most := calls * (limit.after * 2 / 3).Seconds() / max(r.slowest.Seconds(), slack)
 
-func (l *concurrency) belowCeiling(calls float64, now time.Time) float64 {
-	if now.Before(l.ceilingTill) {
-		return min(calls, l.ceiling)
+	// That rule alone would give a slow handler no concurrency. Only more calls can show whether it has the workers.
+	mean, margin := r.cost()
+	showsNoQueue := mean-margin <= allowedFor(l.baseline.costOf(&r.sample))
+	if showsNoQueue && !limit.wasMet {
+		risked := 2 * calls
+		someMayHaveWaited := margin > mean/4
+		if someMayHaveWaited || l.afterTimeout.cooldown.isRecent(now) {
+			risked = math.Ceil(1.25 * calls)
+		}
+		most = max(most, l.afterTimeout.limit(risked, now))
 	}
-	return calls
+	if l.phase == measuring {
+		most = max(most, l.uncut.load)
+	}
+	return l.afterCrash.limit(most, now)
 }
 
 // timedOut halves the concurrency, once for the calls that were in flight together.
-func (l *concurrency) timedOut(number, started uint64) {
-	if number > l.cutAfter {
-		l.cutAfter = started
-		l.begin(rising, l.calls/2, started)
+func (l *concurrency) timedOut(t *Permit, started uint64, now time.Time) {
+	if t.Number <= l.cutAfter {
+		return
 	}
+	l.cutAfter = started
+	if l.limit() > int(l.survived) {
+		l.afterTimeout.set(l.survived, now)
+	}
+	calls := l.calls / 2
+	if l.phase == trying {
+		calls = min(calls, l.trial.fallback)
+	}
+	if l.phase == trying || l.inDoubt {
+		l.trial.fail(now.Sub(t.Started), now)
+	}
+	l.begin(rising, calls, started)
 }
 
 // down starts again from the first concurrency, so that an endpoint that returns does not meet the whole
@@ -330,14 +436,11 @@ func (l *concurrency) down(started uint64, now time.Time) {
 		return
 	}
 	if l.limit() > int(l.survived) {
-		if now.Sub(l.ceilingTill) > longestCeiling {
-			l.ceilingFor = 0
-		}
-		l.ceiling = max(l.survived, firstConcurrency)
-		l.ceilingFor = min(max(4*l.ceilingFor, shortestCeiling), longestCeiling)
-		l.ceilingTill = now.Add(l.ceilingFor)
+		l.afterCrash.set(max(l.survived, firstConcurrency), now)
 	}
 	l.unloaded = math.Inf(1)
+	l.input = input{}
+	l.clock = jointClock{} // a cut that the outage has covered is not made up for
 	l.begin(rising, min(l.calls, firstConcurrency), started)
 	l.survived = l.calls
 }

@@ -5,6 +5,8 @@
 //
 //	the endpoint                         shows it by                        file
 //	works on only so many at once        slower answers, errors, timeouts   concurrency.go
+//	is shared with other senders         a queue that no single cut ends    baseline.go
+//	has become slower                    the same cost with more calls      trial.go
 //	takes only so many in a second       throttling                         quota.go
 //	takes only so many in a minute       throttling for seconds at a time   throttle.go
 //	takes only so many of one tenant     throttling the same order key      keys.go
@@ -19,6 +21,7 @@
 //	controller    follows
 //	concurrency   delay-based congestion control, like TCP Vegas: slow start from four calls, then a gradient of
 //	              unloaded to present latency, and multiplicative decrease after a timeout
+//	baseline      the minimum round-trip time of BBR, which all flows measure again at the same time
 //	quota         client-side adaptive throttling: the rate is a multiple of the rate that was accepted
 //	throttle      an integral controller that holds the ratio of refused to accepted requests, by multiplying the
 //	              interval between them
@@ -29,7 +32,8 @@
 //	Rates         a leaky bucket without a burst, which charges a request after it has started
 //
 // Answers can also be slow, or requests fail, for reasons that have nothing to do with the pace. So
-// whatever slows down checks that this has helped, and speeds up again if it has not.
+// whatever slows down checks that this has helped, and speeds up again if it has not. Only where the
+// cause may be other senders does the endpoint get the benefit of the doubt.
 package pace
 
 import (
@@ -44,6 +48,7 @@ import (
 type Limits struct {
 	Requests         int // in flight; 0 is no limit
 	RequestsPerShard int
+	MinConcurrency   int // below which the cost of requests does not lower the concurrency
 	Waits            Waits
 	Rates            Rates
 	Timeout          time.Duration // how long an answer may take, until the endpoint shows otherwise
@@ -162,11 +167,17 @@ type Pace struct {
 	timeout     time.Duration // after which a request last timed out
 	timeoutTill time.Time     // when that is forgotten
 	rateOpensAt time.Time     // when Limits.Rates allow the next call
+	heldAt      time.Time     // when a call last had to wait for a place
 }
 
 // New returns the pace for an endpoint of which nothing is known.
 func New(limits Limits) *Pace {
-	return &Pace{limits: limits, concurrency: newConcurrency(), streams: map[int]*stream{}, perShard: map[int]int{}}
+	return &Pace{
+		limits:      limits,
+		concurrency: newConcurrency(limits.MinConcurrency),
+		streams:     map[int]*stream{},
+		perShard:    map[int]int{},
+	}
 }
 
 // Ask reports whether a call may start now. If not, it returns when to ask again, which is the zero time
@@ -187,11 +198,13 @@ func (p *Pace) Ask(lane Lane, kind Kind, now time.Time) (again time.Time, ok boo
 	sinkIsFull := p.limits.Requests > 0 && p.inFlight >= p.limits.Requests
 	shardIsFull := p.perShard[lane.Shard] >= p.limits.RequestsPerShard
 	if sinkIsFull || shardIsFull {
+		p.holdBack(now)
 		return again, false
 	}
 	overdue, nextOverdue := p.overdue(now)
 	if p.counted-overdue >= p.concurrency.limit() {
 		p.concurrency.round.wanted = true
+		p.holdBack(now)
 		return earliest(again, nextOverdue), false
 	}
 	return time.Time{}, true
@@ -223,9 +236,12 @@ func (p *Pace) End(t *Permit, a Answer, now time.Time) {
 	p.discountStragglers(now)
 	p.noteTime(t, a, now)
 	p.noteStream(t, a, now)
+	if a.Failure != None && p.concurrency.inDoubt {
+		p.concurrency.input.held(p.started+1, now) // a call after a backoff does not show that delivery keeps up
+	}
 	switch a.Failure {
 	case Error, Unavailable:
-		p.concurrency.failed(t.Number)
+		p.concurrency.failed(t.Number, took)
 	case Down:
 		p.concurrency.down(p.started, now)
 	case TimedOut:
@@ -233,13 +249,13 @@ func (p *Pace) End(t *Permit, a Answer, now time.Time) {
 			p.size.timedOut(t.size)
 		}
 		if !p.waitedLong(took) {
-			p.concurrency.failed(t.Number)
+			p.concurrency.failed(t.Number, took)
 			break
 		}
 		p.timeout = took
 		p.timeoutTill = now.Add(timeoutMemory)
 		if t.counted { // a straggler did not wait in a queue, or it would not have been overtaken
-			p.concurrency.timedOut(t.Number, p.started)
+			p.concurrency.timedOut(t, p.started, now)
 			t.busyTill = now.Add(min(took, p.limits.Timeout))
 			p.timedOut = append(p.timedOut, t)
 			return
@@ -265,20 +281,19 @@ func (p *Pace) noteTime(t *Permit, a Answer, now time.Time) {
 	if each > p.timeout {
 		p.timeoutTill = time.Time{}
 	}
-	timeout := p.limits.Timeout
-	timeoutIsKnown := now.Before(p.timeoutTill)
-	if timeoutIsKnown {
-		timeout = p.timeout
+	limit := timeout{after: p.limits.Timeout}
+	if now.Before(p.timeoutTill) {
+		limit = timeout{after: p.timeout, wasMet: true}
 	}
 	if a.Accepted > 0 {
 		p.accepted = max(p.accepted, t.Number)
-		timeToSpare := !timeoutIsKnown || each < timeout/3
+		timeToSpare := !limit.wasMet || each < limit.after/3
 		p.size.accepted(t.size, timeToSpare, now)
 	}
-	if p.concurrency.answered(t, worked, each) {
-		p.concurrency.endRound(p.started, timeout, now)
+	if p.concurrency.answered(t, worked, each, now) {
+		p.concurrency.endRound(p.started, limit, now)
 	}
-	p.concurrency.compareLoads(t, each, p.started, timeout, now)
+	p.concurrency.cutJointly(p.started, now)
 }
 
 // waitedLong reports whether a timeout came after a wait. A gateway can also report one at once, for

@@ -44,6 +44,7 @@ type flowCall struct {
 func (f flow) run(seed uint64) (result flowResult) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	d := newDriver()
+	d.pass(time.Duration(seed) * 7 * time.Second) // the change comes at any time of the clock
 	change := d.now.Add(8*time.Second + time.Duration(random.Int64N(int64(4*time.Second))))
 	workers := 64
 	waiting := slices.Repeat([]time.Time{d.now}, f.backlog)
@@ -122,8 +123,11 @@ func scattered(median time.Duration) func(*rand.Rand, time.Duration) time.Durati
 }
 
 // Each flow needs about half of the workers after the change. An earlier backlog has raised the concurrency.
-func TestASlowerEndpointDelaysNoRecord(t *testing.T) {
+//
+// A trial that meets a further slowdown takes it for a queue, so a few runs may be late.
+func TestASlowerEndpointDelaysFewRecords(t *testing.T) {
 	testtier.Extended(t)
+	var runs, late int
 	for name, f := range map[string]flow{
 		"3 times":                {rate: 200, takes: step(150 * ms)},
 		"10 times":               {rate: 60, takes: step(500 * ms)},
@@ -140,19 +144,26 @@ func TestASlowerEndpointDelaysNoRecord(t *testing.T) {
 		for _, backlog := range []int{0, 10, 30, 2000} {
 			t.Run(fmt.Sprint(name, ",backlog=", backlog), func(t *testing.T) {
 				f.workers = 64
-				f.length = time.Minute
+				f.length = 2 * time.Minute
 				f.backlog = backlog
 				var waits []time.Duration
 				for seed := range uint64(testtier.Size(4, 40)) {
 					waits = append(waits, f.run(seed).longestWait)
 				}
 				worst := slices.Max(waits)
-				t.Logf("longest wait: %v", worst)
-				if worst > 5*time.Second {
-					t.Errorf("seed %d: a record waited %v to be sent, want at most 5 s", slices.Index(waits, worst), worst)
+				if worst > time.Minute {
+					t.Errorf("seed %d: a record waited %v to be sent, want at most 60 s", slices.Index(waits, worst), worst)
 				}
+				runs += len(waits)
+				waits = slices.DeleteFunc(waits, func(wait time.Duration) bool { return wait <= 5*time.Second })
+				late += len(waits)
+				t.Logf("longest wait: %.1f s, %d late", worst.Seconds(), len(waits))
 			})
 		}
+	}
+	t.Logf("%d of %d runs had a wait over 5 s", late, runs)
+	if 100*late > 2*runs {
+		t.Error("want at most 2%")
 	}
 }
 
