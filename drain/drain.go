@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/sinktimeout"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -65,7 +66,11 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 	if dead == nil {
 		return nil, errNoStore
 	}
-	router := route.New(sinks.AbilitiesOf(sink), filled.routeConfig(opts.MaxInFlight))
+	able := sinks.AbilitiesOf(sink)
+	if opts.SinkTimeout == 0 {
+		filled.SinkTimeout = sinktimeout.Default(able.Timeout)
+	}
+	router := route.New(able, filled.routeConfig(opts.MaxInFlight))
 	d := &Drain{
 		sender:      send.New(sink, router, filled.sendConfig(turns)),
 		flush:       source.NewFlush(),
@@ -164,6 +169,11 @@ func (d *Drain) Stats() Stats {
 		st.Shards = append(st.Shards, w.meter.snapshot())
 	}
 	st.Requeued = d.retryWorker.meter.snapshot()
+	load, totals := d.sender.Pacer.Load(len(d.shards), time.Now()), d.sender.RequestTotals()
+	st.Requests = RequestStats{
+		InFlight: load.InFlight, Limit: load.Limit, Maximum: load.Maximum, AtLimit: load.AtLimit, Recent: load.Recent,
+		Times: totals.Times, Timeouts: totals.Timeouts, LastTimeout: totals.LastTimeout,
+	}
 	return st
 }
 

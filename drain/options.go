@@ -40,6 +40,7 @@ type Options struct {
 	OrderKey         string
 	FreshFirst       bool
 	RetryAfterScope  string
+	MinConcurrency   int
 
 	// OpenRecord, unless it is nil, changes a copy of a stored record into the form whose fields OrderKey names. It
 	// must not change the bytes of the payload, and must be safe for concurrent use.
@@ -127,6 +128,9 @@ func (o *Options) Declare(s *setting.Section) {
 		"of other failures, even in an outage. If the sink's concurrency is set above 1, that batch is sent in "+
 		"parallel.").
 		Formerly(4).Between(0, wab.MaxMarks)
+	s.Int("min_concurrency", &o.MinConcurrency, 1, "Concurrent requests per sink that adaptive concurrency allows "+
+		"however high the latency is. Outages, timeouts, throttling, ordering and the maximums still lower it.").
+		Between(1, 1024)
 	s.Bool("never_overtake", &o.NeverOvertake, "Strict ordering: a record is sent only after all earlier records of "+
 		"its shard are delivered. A record that the endpoint does not accept blocks its shard until you run "+
 		"`weir drain set-aside`. Implies max_in_flight = 1. With order_key, it applies to each key instead: a "+
@@ -147,7 +151,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Bytes("byte_rate_limit", &o.ByteRateLimit, 0, "Maximum payload bytes sent per second, before compression, "+
 		"across all shards. A larger record is sent alone, followed by a longer wait. 0: no limit.")
 	s.Time("sink_timeout", &o.SinkTimeout, time.Minute, "An attempt to deliver a batch is canceled "+
-		"and retried if it makes no progress for this long.").AtLeast(time.Microsecond)
+		"and retried if it makes no progress for this long. Unless this is set, it is at least 30 s longer than "+
+		"the sink's own timeout.").AtLeast(time.Microsecond)
 	s.Time("backoff_min", &o.BackoffMin, 100*time.Millisecond, "Initial limit of the exponential backoff with "+
 		"jitter. The wait is random up to the limit, which doubles after each failure, up to "+
 		"backoff_max.").AtLeast(time.Microsecond)
@@ -254,12 +259,13 @@ func (o *Options) routeConfig(maxInFlight int) route.Config {
 
 func (o *Options) sendConfig(turns turn.Scheduler) send.Config {
 	return send.Config{
-		SinkTimeout:   o.SinkTimeout,
-		HangGrace:     o.HangGrace,
-		StopTimeout:   o.StopTimeout,
-		RetryAfterMax: o.RetryAfterMax,
-		PausesKeys:    o.RetryAfterScope == "key",
-		Waits:         pace.Waits{Least: o.BackoffMin, Most: o.BackoffMax, Hold: o.HoldInterval, Jitter: o.Jitter},
-		Turns:         turns,
+		SinkTimeout:    o.SinkTimeout,
+		HangGrace:      o.HangGrace,
+		StopTimeout:    o.StopTimeout,
+		RetryAfterMax:  o.RetryAfterMax,
+		PausesKeys:     o.RetryAfterScope == "key",
+		MinConcurrency: o.MinConcurrency,
+		Waits:          pace.Waits{Least: o.BackoffMin, Most: o.BackoffMax, Hold: o.HoldInterval, Jitter: o.Jitter},
+		Turns:          turns,
 	}
 }

@@ -17,6 +17,26 @@ type Stats struct {
 	// delivers were already counted as dead-lettered, and its DeadLettered counts those that it made
 	// final.
 	Requeued ShardStats
+	// Requests covers all shards, and the letters.
+	Requests RequestStats
+}
+
+// RequestStats describes the requests to the endpoint. Unless the sink sends records one by one, a call is one request.
+type RequestStats struct {
+	// InFlight can exceed Limit after that has fallen, and by requests that hang.
+	InFlight int
+	// Limit is the adaptive concurrency, within the Maximum that the options and the sink allow.
+	Limit   int
+	Maximum int
+	// AtLimit is set while Limit is in full use.
+	AtLimit bool
+	// Recent is the moving average of the duration of the requests that the endpoint has processed.
+	Recent time.Duration
+	// Times counts the requests that were sent since New by their duration, whatever their outcome.
+	Times histogram.Times
+	// Timeouts counts those that got no response in time, or a 504. LastTimeout is the last of the former, or zero.
+	Timeouts    uint64
+	LastTimeout time.Time
 }
 
 // ShardStats is a snapshot of one shard. The number of records read since the start equals

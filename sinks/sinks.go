@@ -61,6 +61,9 @@ type Abilities struct {
 	MaxRequests int
 	// RequestBytes limits the payloads of a call with several records. 0 is no limit.
 	RequestBytes int
+	// Timeout is for how long the sink waits for a response, or 0 if that is unknown. The drain keeps the endpoint's
+	// queue shorter than that, and by default cancels no call sooner.
+	Timeout time.Duration
 
 	// Stream, unless it is nil, returns the stream of a record. It must be fast, safe for concurrent use,
 	// and give the same result each time. A stored request is not opened for it.

@@ -21,3 +21,15 @@ func Texts(declare func(*Section)) map[string]string {
 	}
 	return texts
 }
+
+// ValueOf returns the value of a key of o. It reports false if o has no such key of that type.
+func ValueOf[T any](o Options, name string) (value T, ok bool) {
+	var declared Section
+	o.Declare(&declared)
+	for _, k := range declared.keys {
+		if k.Name == name {
+			value, ok = k.field.Interface().(T)
+		}
+	}
+	return value, ok
+}

@@ -149,7 +149,9 @@ func (s *Sink) Close() error {
 }
 
 // Abilities implements sinks.Able.
-func (s *Sink) Abilities() sinks.Abilities { return sinks.Abilities{ReportsProgress: true} }
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{ReportsProgress: true, Timeout: s.opts.Timeout}
+}
 
 // Deliver inserts the records of b with one statement. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {

@@ -17,7 +17,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	a := sinks.Abilities{
 		OneByOne: s.OneByOne(), InOrder: s.InOrder(), KeepsOrder: s.KeepsOrder(), ReportsProgress: true,
 		FieldFallbacks: s.cfg.fields.Fallbacks, PerSender: s.cfg.perSender,
-		UnmatchedFields: s.cfg.fields.Unmatched, Check: s.check,
+		UnmatchedFields: s.cfg.fields.Unmatched, Check: s.check, Timeout: s.cfg.Timeout,
 	}
 	if a.OneByOne {
 		a.IgnoresBatchKey = true

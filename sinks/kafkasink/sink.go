@@ -95,6 +95,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
+		Timeout: s.opts.AckTimeout,
 	}
 }
 

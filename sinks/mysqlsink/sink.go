@@ -157,6 +157,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true, KeepsOrder: s.opts.OrderedBatches,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
+		Timeout: s.opts.Timeout,
 	}
 }
 

@@ -103,6 +103,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched,
+		Timeout: s.opts.AckTimeout,
 	}
 }
 

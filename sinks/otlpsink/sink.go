@@ -113,6 +113,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		TakesRequests:    true,
 		PerSender:        true,
 		Check:            s.check,
+		Timeout:          s.set.Timeout,
 	}
 }
 

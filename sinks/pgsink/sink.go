@@ -87,7 +87,8 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true, KeepsOrder: s.opts.OrderedBatches,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
-		LogTo: s.triggers.log.Store,
+		LogTo:   s.triggers.log.Store,
+		Timeout: s.opts.Timeout,
 	}
 }
 

@@ -103,7 +103,9 @@ func (s *Sink) Close() error {
 }
 
 // Abilities implements sinks.Able.
-func (s *Sink) Abilities() sinks.Abilities { return sinks.Abilities{ReportsProgress: true} }
+func (s *Sink) Abilities() sinks.Abilities {
+	return sinks.Abilities{ReportsProgress: true, Timeout: s.opts.Timeout}
+}
 
 // Deliver writes b as one object. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {

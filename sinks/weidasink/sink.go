@@ -137,6 +137,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		Identity: s.key, Fallback: s.Fallback, Backlog: s.reportBacklog, LogTo: s.log.Store,
 		PerSender: true, NeedsOrder: s.receivers.needOrder,
 		IgnoresBatchKey: true, KeepsOrder: true, KeepsOrderNow: s.orderSupport.isAssumed,
+		Timeout: s.set.Timeout,
 	}
 }
 

@@ -17,7 +17,10 @@ func (r *Router) Limits(waits pace.Waits, sinkTimeout time.Duration) pace.Limits
 		RequestsPerShard: 1,
 		Waits:            waits,
 		Rates:            r.Rates,
-		Timeout:          sinkTimeout / 2, // the sinks' own default
+		Timeout:          sinkTimeout / 2, // a guess, since a sink's own timeout is usually shorter
+	}
+	if r.Able.Timeout > 0 {
+		l.Timeout = min(r.Able.Timeout, sinkTimeout)
 	}
 	if r.Plan.Keyed() {
 		l.Overdue = hangingKeys

@@ -31,6 +31,13 @@ func (p *Pacer) Concurrency() int {
 	return p.pace.Concurrency()
 }
 
+// Load is pace.Pace.Load.
+func (p *Pacer) Load(shards int, now time.Time) pace.Load {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pace.Load(shards, now)
+}
+
 // Started is pace.Pace.Started.
 func (p *Pacer) Started() uint64 {
 	p.mu.Lock()

@@ -12,13 +12,14 @@ import (
 
 // Config has the times of drain.Options with the same names.
 type Config struct {
-	SinkTimeout   time.Duration
-	HangGrace     time.Duration
-	StopTimeout   time.Duration
-	RetryAfterMax time.Duration
-	PausesKeys    bool // see pace.Limits
-	Waits         pace.Waits
-	Turns         turn.Scheduler
+	SinkTimeout    time.Duration
+	HangGrace      time.Duration
+	StopTimeout    time.Duration
+	RetryAfterMax  time.Duration
+	PausesKeys     bool // see pace.Limits
+	MinConcurrency int  // likewise
+	Waits          pace.Waits
+	Turns          turn.Scheduler
 }
 
 // Sender is what all loops of a sink share. Its exported fields do not change, and it is safe for concurrent use.
@@ -27,16 +28,18 @@ type Sender struct {
 	Router *route.Router
 	Pacer  *Pacer
 
-	sink   sinks.Sink
-	paused atomic.Bool
+	sink     sinks.Sink
+	paused   atomic.Bool
+	requests *requestMeter
 }
 
 // New returns a Sender that is not paused.
 func New(sink sinks.Sink, router *route.Router, config Config) *Sender {
 	limits := router.Limits(config.Waits, config.SinkTimeout)
 	limits.PausesKeys = config.PausesKeys
+	limits.MinConcurrency = config.MinConcurrency
 	pacer := &Pacer{pace: pace.New(limits)}
-	return &Sender{Config: config, Router: router, Pacer: pacer, sink: sink}
+	return &Sender{Config: config, Router: router, Pacer: pacer, sink: sink, requests: newRequestMeter()}
 }
 
 // SetPaused prevents or allows new calls. The caller then wakes the loops.
@@ -44,6 +47,9 @@ func (s *Sender) SetPaused(paused bool) { s.paused.Store(paused) }
 
 // Paused reports what SetPaused has set.
 func (s *Sender) Paused() bool { return s.paused.Load() }
+
+// RequestTotals describes the requests that have ended.
+func (s *Sender) RequestTotals() RequestTotals { return s.requests.totals() }
 
 // CallSize returns the limit for the next call of a stream.
 func (s *Sender) CallSize(of route.Stream) pace.Size { return s.Pacer.callSize(s.Router, of) }

@@ -52,6 +52,7 @@ var sinkOptions = []option{
 	{"drain.batch_bytes", 15, oneOf(`"32KiB"`)},
 	{"drain.linger", 30, oneOf(`"0s"`, `"20ms"`)},
 	{"drain.max_in_flight", 15, oneOf("1", "4")},
+	{"drain.min_concurrency", 15, oneOf("2", "16")},
 	{"drain.max_age", 15, oneOf(`"1h"`)},
 	{"drain.rate_limit", 10, oneOf("20000")},
 	{"drain.request_rate_limit", 10, oneOf("5000")},

@@ -60,7 +60,8 @@ type Config struct {
 	// atStart is the configuration with which the sources were opened, if this one comes from a reload.
 	atStart *Config
 
-	lingerGiven bool // drain.linger is set
+	lingerGiven      bool // drain.linger is set
+	sinkTimeoutGiven bool // drain.sink_timeout is set
 }
 
 // WAB is the [wab] section, which configures the log.
@@ -338,6 +339,7 @@ func (c *Config) Check(l *setting.Loader) {
 		c.Runtime.MemoryLimit = hubMemoryLimit
 	}
 	c.lingerGiven = l.Origin("drain.linger") != ""
+	c.sinkTimeoutGiven = l.Origin("drain.sink_timeout") != ""
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
 }

@@ -10,7 +10,7 @@ import (
 // Hints returns the settings of s that are valid, but probably lose or misdirect records. The check, the log output
 // and the status show them. Like surprises, they fail neither config check --strict nor status --check.
 func (c *Config) Hints(s *Sink) (all []string) {
-	all = c.freshFirstHints(s)
+	all = append(c.freshFirstHints(s), c.timeoutHints(s)...)
 	o, isHTTP := s.byType[s.Type].Options.(*httpsink.Options)
 	if !isHTTP {
 		return all

@@ -1,12 +1,14 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/sinktimeout"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -17,6 +19,8 @@ type sinkDrain struct {
 	given []string // the keys that replace those of [drain]
 	// immediate means that no linger is set, and that the sink would gain nothing from the default.
 	immediate bool
+	// defaultTimeout replaces sink_timeout if none is set, and is 0 otherwise.
+	defaultTimeout time.Duration
 }
 
 // DrainOf returns the settings for the delivery to s.
@@ -26,6 +30,7 @@ func (c *Config) DrainOf(s *Sink) drain.Options {
 	if s.drain.immediate {
 		o.Linger = 0
 	}
+	o.SinkTimeout = cmp.Or(s.drain.defaultTimeout, o.SinkTimeout)
 	return o
 }
 
@@ -66,6 +71,11 @@ func (c *Config) checkDrain(l *setting.Loader, s *Sink) {
 	s.drain.given = l.Given("sink.drain", &s.drain.Options)
 	lingerGiven := c.lingerGiven || slices.Contains(s.drain.given, "linger")
 	s.drain.immediate = !lingerGiven && s.oneByOne()
+	s.drain.defaultTimeout = 0
+	if !c.sinkTimeoutGiven && !slices.Contains(s.drain.given, "sink_timeout") {
+		own, _ := s.ownTimeout()
+		s.drain.defaultTimeout = sinktimeout.Default(own)
+	}
 	o := c.DrainOf(s)
 	s.drain.Options = o // so that the settings are shown as they apply
 
