@@ -135,6 +135,7 @@ type SinkState struct {
 	Shards           []SinkShard `json:"shards"`
 	Requeued         Drain       `json:"requeued"`
 	DeadLetters      DeadLetters `json:"dead_letters"`
+	Requests         Requests    `json:"requests"`
 	// MaxBacklogBytes is the limit on the backlog, or 0. Refusing is set while pushes are refused for it.
 	MaxBacklogBytes int64 `json:"max_backlog_bytes,omitempty"`
 	Refusing        bool  `json:"refusing,omitempty"`

@@ -39,6 +39,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		}
 		printKeyQueues(w, s.OrderKeys)
 		printSpill(w, s)
+		printRequests(w, s.Requests)
 		if s.LastAccepted != nil {
 			fmt.Fprintf(w, "delivered\tlast %s ago\n", units.RoundTime(max(now.Sub(*s.LastAccepted), 0)))
 		}
@@ -199,3 +200,21 @@ func printShards(out io.Writer, st admin.Status, now time.Time) error {
 
 // notableLetterFiles is the size from which the dead-letter files get a line of the screen.
 const notableLetterFiles = 1 << 20
+
+func printRequests(w io.Writer, r admin.Requests) {
+	if r.Limit == 0 { // the daemon is of an earlier release
+		return
+	}
+	fmt.Fprintf(w, "requests\t%d in flight, limit %d", r.InFlight, r.Limit)
+	if r.RecentSeconds > 0 {
+		fmt.Fprintf(w, "; about %s each", roundRequestTime(seconds(r.RecentSeconds)))
+	}
+	fmt.Fprintf(w, "; %s\n", units.Count(r.Timeouts, "timeout"))
+}
+
+func roundRequestTime(d time.Duration) time.Duration {
+	if d >= time.Second {
+		return d.Round(100 * time.Millisecond)
+	}
+	return max(d.Round(time.Millisecond), time.Millisecond)
+}

@@ -132,6 +132,7 @@ type Facts struct {
 type Sink struct {
 	Losses account.Losses
 	Progress
+	RequestSettings
 	RateLimits []string // the settings that limit the rate of delivery
 	FreshFirst bool
 	Hold       string // why the sink may not deliver yet, and how to proceed

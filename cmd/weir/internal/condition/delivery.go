@@ -143,7 +143,7 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 	}
 	remedy := "The endpoint has not answered yet. The backlog is kept; check the endpoint and the network"
 	if s.hasFailed() || causeOf(worst) != mayPass {
-		remedy = advice(worst)
+		remedy = s.timeoutHint() + advice(worst)
 	}
 	if worst.State == "deadletter_full" && s.st.LowSpace && s.queueHasRoom() {
 		remedy = "A record has failed, and the file system has no room for those that wait for it. Free some space, " +
@@ -195,7 +195,7 @@ func (s sinkJudge) parked() {
 		}
 	}
 	s.report("parked", admin.Warn, recordsAre(n)+" parked"+s.named("at sink")+".", lastError(latest.LastError)+
-		"weir retries parked records by itself, and still delivers the others. See weir deadletter list")
+		s.timeoutHint()+"weir retries parked records by itself, and still delivers the others. See weir deadletter list")
 }
 
 // behind reports that records get through, but late.
@@ -209,7 +209,7 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 	if left := s.state.Balance.ClearSeconds; left > 0 {
 		why = "weir is catching up, and needs about " + units.RoundTime(seconds(left)) + " more"
 	}
-	why = cmp.Or(s.limitHint(), s.orderHint(), why)
+	why = cmp.Or(s.limitHint(), s.orderHint(), why+s.concurrencyHint())
 	busy, atLimit := s.busyKey(), s.spillLimit()
 	if busy != "" {
 		s.reportKey("behind", fact, busy+cmp.Or(atLimit, s.limitHint(), s.orderHint(), s.otherKeys()))
@@ -229,7 +229,7 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 	if at := worst.LastErrorTime; at != nil && s.Now.Sub(*at) < badAfter {
 		why = lastError(worst.LastError) + why
 	}
-	s.report("behind", admin.Warn, fact, why)
+	s.report("behind", admin.Warn, fact, s.timeoutHint()+why)
 }
 
 // limitHint names the rate limits of a sink whose records wait, or returns "".

@@ -214,6 +214,7 @@ func (d *Daemon) openAdmin(cfg config.Config) (err error) {
 		Sinks:  cfg.LabelsSinks(), Commit: d.reporter.commit,
 		Host:      cfg.Hostname,
 		SyncTimes: d.reporter.syncTimes, AnswerTimes: d.inputs.answerTimes, DeliveryTimes: d.reporter.deliveryTimes,
+		RequestTimes: d.reporter.requestTimes,
 	}
 	if cfg.OTLP != "" {
 		if d.outside.stopMetrics, err = metrics.Push(context.Background(), cfg.OTLP, source, d.log); err != nil {

@@ -296,6 +296,8 @@ func total(before, now drain.Stats) drain.Stats {
 		now.Shards[i].FinishedEarlier = before.Shards[i].FinishedEarlier
 	}
 	addTotals(&now.Requeued, before.Requeued)
+	now.Requests.Times = now.Requests.Times.Plus(before.Requests.Times)
+	now.Requests.Timeouts += before.Requests.Timeouts
 	return now
 }
 

@@ -33,6 +33,7 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quar
 		v, state := rp.sinks.deliveries[i], &st.Sinks[i]
 		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: rp.sinks.holdOf(s.Name)}
 		sink.FreshFirst = cfg.DrainOf(s).FreshFirst
+		sink.RequestSettings = requestSettings(cfg, s)
 		sink.SpillRoom = v.describeSpillRoom(state)
 		if s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 {
 			sink.BacklogRoom = s.MaxBacklogBytes - state.BacklogBytes

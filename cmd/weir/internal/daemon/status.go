@@ -179,6 +179,7 @@ func (v *delivery) status(left account.Undelivered, linger time.Duration, owner 
 		redactErrors(&drained)
 	}
 	st := admin.SinkState{Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued, false)}
+	st.Requests = requestsStatus(drained.Requests)
 	describeFresh(&st, drained.Shards)
 	oldestSpilled := v.describeKeys(&st, drained, int(left.Letters(deadletter.Spilled)), owner)
 	v.mu.Lock()

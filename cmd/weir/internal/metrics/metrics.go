@@ -26,6 +26,8 @@ type Source struct {
 	AnswerTimes func() histogram.Times
 	// DeliveryTimes returns the histograms of each sink and shard.
 	DeliveryTimes func() [][]DeliveryTimes
+	// RequestTimes returns one histogram per sink.
+	RequestTimes func() []histogram.Times
 	// Sinks is set if the configuration uses [[sink]] tables. The delivery series then have a sink
 	// label.
 	Sinks bool
@@ -198,7 +200,11 @@ var sinkSeries = []seriesDef{
 	{"weir_batches_in_flight", "Batches that are being delivered.", []string{"shard"}},
 	{"weir_sink_panics_total", "Recovered panics in the sink or the delivery loop.", []string{"shard"}},
 	{"weir_sink_bad_outcomes_total", "Sink results that did not account for every record.", []string{"shard"}},
-	{"weir_sink_timeouts_total", "Deliveries that timed out.", []string{"shard"}},
+	{"weir_sink_timeouts_total", "Sink calls that were abandoned because they ignored their deadline.", []string{"shard"}},
+	{"weir_sink_requests_in_flight", "Requests that wait for the endpoint's response.", nil},
+	{"weir_sink_concurrency_limit", "Requests that may be in flight at present.", nil},
+	{"weir_sink_request_seconds", "Duration of the requests that were sent, whatever their outcome.", nil},
+	{"weir_sink_request_timeouts_total", "Requests that got no response in time, or a 504.", nil},
 	{
 		"weir_drain_state", "1 for the shard's current delivery state, 0 for all others.",
 		[]string{"shard", "state"},
@@ -346,6 +352,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- c.histogram("weir_fsync_seconds", h, strconv.Itoa(i))
 	}
 	times := c.src.DeliveryTimes()
+	requestTimes := c.src.RequestTimes()
 	for i := range st.Sinks {
 		var name []string // the last label
 		if c.src.Sinks {
@@ -353,6 +360,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			collectSinkBacklog(&st.Sinks[i], gauge)
 		}
 		collectSink(&st.Sinks[i], name, gauge, count)
+		ch <- c.histogram("weir_sink_request_seconds", requestTimes[i], name...)
 		for n, h := range times[i] {
 			labels := append([]string{strconv.Itoa(n)}, name...)
 			ch <- c.histogram("weir_delivery_seconds", h.All, labels...)
@@ -434,6 +442,9 @@ func collectSink(s *admin.SinkState, name []string, gauge func(string, float64, 
 	count("weir_endpoint_discarded_items_total", s.ItemsDiscarded(), name...)
 	count("weir_requeued_delivered_records_total", s.Requeued.Delivered, name...)
 	gauge("weir_paused", flag(s.Paused), name...)
+	gauge("weir_sink_requests_in_flight", float64(s.Requests.InFlight), name...)
+	gauge("weir_sink_concurrency_limit", float64(s.Requests.Limit), name...)
+	count("weir_sink_request_timeouts_total", s.Requests.Timeouts, name...)
 	for i := range s.Shards {
 		d, n := &s.Shards[i].Drain, strconv.Itoa(s.Shards[i].Shard)
 		labels := append([]string{n}, name...)

@@ -95,6 +95,7 @@ func sample() Source {
 		SyncTimes:     func() []histogram.Times { return make([]histogram.Times, 1) },
 		AnswerTimes:   func() histogram.Times { return histogram.Times{} },
 		DeliveryTimes: func() [][]DeliveryTimes { return [][]DeliveryTimes{make([]DeliveryTimes, 1)} },
+		RequestTimes:  func() []histogram.Times { return make([]histogram.Times, 1) },
 		Sinks:         true,
 	}
 }

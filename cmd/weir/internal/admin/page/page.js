@@ -201,6 +201,10 @@ function balance(sink, named) {
 		.map(([cause, n]) => `${count(n)} ${cause.replace("_", " ")}`);
 	const notes = [`Since ${new Date(b.since).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })}.`];
 	if (causes.length > 0) notes.push(`Given up: ${causes.join(", ")}.`);
+	const r = sink.requests;
+	notes.push(`Requests: ${r.in_flight} in flight, limit ${r.limit}.`);
+	if (r.recent_seconds > 0) notes.push(`Each takes about ${time(r.recent_seconds)}.`);
+	if (r.timeouts > 0) notes.push(`${count(r.timeouts)} timed out.`);
 	if (b.clear_seconds >= 1) notes.push(`The backlog will be gone in about ${time(b.clear_seconds)} at this rate.`);
 	return make("div", {},
 		make("div", { class: "target" }, make("b", {}, sink.target || sink.type), " ", make("span", { class: "sub" }, `${sink.type} sink${named ? " " + sink.name : ""}`)),

@@ -1,0 +1,18 @@
+package admin
+
+import "time"
+
+// Requests describes a sink's requests to its endpoint, for all shards and the dead-letter queue together.
+type Requests struct {
+	InFlight int `json:"in_flight"`
+	// Limit is how many may be in flight at present. Adaptive concurrency keeps it within Maximum.
+	Limit   int `json:"limit"`
+	Maximum int `json:"maximum"`
+	// AtLimit is set while the limit is in full use.
+	AtLimit bool `json:"at_limit"`
+	// RecentSeconds is the moving average of the duration of the requests that the endpoint has processed.
+	RecentSeconds float64 `json:"recent_seconds"`
+	// Timeouts counts the requests that got no response in time, or a 504. LastTimeout is the last of the former.
+	Timeouts    uint64     `json:"timeouts"`
+	LastTimeout *time.Time `json:"last_timeout,omitempty"`
+}

@@ -1,0 +1,43 @@
+package condition
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weir-agent/weir/internal/units"
+)
+
+// RequestSettings names the settings that decide a sink's requests.
+type RequestSettings struct {
+	Timeout        time.Duration
+	TimeoutSetting string
+	FloorSetting   string
+	MaximumSetting string // "" if none can raise the maximum
+}
+
+// timeoutHint returns sentences and a space if requests have timed out lately, and otherwise "".
+func (s sinkJudge) timeoutHint() string {
+	last := s.state.Requests.LastTimeout
+	// After a timeout, the next request waits for as long again, and then takes as long to time out.
+	if last == nil || s.Now.Sub(*last) > 2*s.Timeout+badAfter {
+		return ""
+	}
+	return fmt.Sprintf("Requests time out after %s. If the endpoint needs longer, raise %s. ",
+		units.FormatDuration(s.Timeout), s.TimeoutSetting)
+}
+
+// concurrencyHint returns sentences to append if more concurrent requests could speed up delivery, and otherwise "".
+func (s sinkJudge) concurrencyHint() string {
+	r := s.state.Requests
+	inFlight := units.Count(r.Limit, "concurrent request")
+	switch {
+	case !r.AtLimit, s.timeoutHint() != "":
+		return ""
+	case r.Limit < r.Maximum:
+		return fmt.Sprintf(". Adaptive concurrency allows %s. If the endpoint can take more, raise %s",
+			inFlight, s.FloorSetting)
+	case s.MaximumSetting != "":
+		return fmt.Sprintf(". The maximum is %s. If the endpoint can take more, raise %s", inFlight, s.MaximumSetting)
+	}
+	return ""
+}

@@ -1,0 +1,34 @@
+package daemon
+
+import (
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/condition"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/histogram"
+)
+
+func requestsStatus(r drain.RequestStats) admin.Requests {
+	return admin.Requests{
+		InFlight:      r.InFlight,
+		Limit:         r.Limit,
+		Maximum:       r.Maximum,
+		AtLimit:       r.AtLimit,
+		RecentSeconds: r.Recent.Seconds(),
+		Timeouts:      r.Timeouts,
+		LastTimeout:   timeOrNil(r.LastTimeout),
+	}
+}
+
+func requestSettings(cfg *config.Config, s *config.Sink) (r condition.RequestSettings) {
+	r.Timeout, r.TimeoutSetting = cfg.RequestTimeout(s)
+	r.FloorSetting, r.MaximumSetting = cfg.ConcurrencySettings(s)
+	return r
+}
+
+func (rp *reporter) requestTimes() (all []histogram.Times) {
+	for _, v := range rp.sinks.deliveries {
+		all = append(all, v.stats().Requests.Times)
+	}
+	return all
+}
