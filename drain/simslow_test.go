@@ -162,3 +162,23 @@ func TestMinConcurrencyKeepsRequestsInFlight(t *testing.T) {
 		})
 	}
 }
+
+// Two workers need 15 s for the requests of the floor.
+func TestAFloorCausesFewTimeouts(t *testing.T) {
+	t.Parallel()
+	for timeout, most := range map[time.Duration]float64{30 * time.Second: 0, 5 * time.Second: 5} {
+		t.Run(timeout.String(), func(t *testing.T) {
+			deterministically(t, func(t *testing.T) {
+				c := withTimeout(timeout)
+				c.opts.MinConcurrency = 30
+				s := startSim(t, 1, c, &simEndpoint{server: &simServer{workers: 2, work: 1010 * ms, gateway: timeout}})
+				began := time.Now()
+				s.push(0, "small", records(2000, nil)...)
+				s.wait(15 * time.Minute)
+				if got := resultOf(began, s).refusals; got > most {
+					t.Errorf("%.1f timeouts of %v for 100 records, want at most %v", got, timeout, most)
+				}
+			})
+		})
+	}
+}

@@ -20,7 +20,7 @@ type baseline struct {
 }
 
 const (
-	// The baseline explains a cost of up to baselineFactor times its own, since the lowest of many rounds is partly luck.
+	// The baseline explains a cost of up to baselineFactor times its own. The lowest of many rounds is partly luck.
 	baselineFactor = 1.7
 	// A sample of n answers that are not enough counts with 1 + luck/n times its cost.
 	luck = 4

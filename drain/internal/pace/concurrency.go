@@ -201,7 +201,8 @@ func (l *concurrency) endRound(started uint64, limit timeout, now time.Time) {
 		calls = l.trial.next(r, l.calls, l.input.needs(r), now)
 	}
 	calls = min(calls, most)
-	calls = max(calls, l.afterCrash.limit(l.floor, now))
+	floor := min(l.afterCrash.limit(l.floor, now), l.afterTimeout.limit(l.floor, now))
+	calls = max(calls, floor)
 
 	l.previous.load = r.load()
 	l.previous.cost, _ = r.cost()
@@ -398,7 +399,8 @@ func (l *concurrency) most(limit timeout, now time.Time) float64 {
 	if showsNoQueue && !limit.wasMet {
 		risked := 2 * calls
 		someMayHaveWaited := margin > mean/4
-		if someMayHaveWaited || l.afterTimeout.cooldown.isRecent(now) {
+		floorHidesQueue := l.floor > firstConcurrency
+		if someMayHaveWaited || floorHidesQueue || l.afterTimeout.cooldown.isRecent(now) {
 			risked = math.Ceil(1.25 * calls)
 		}
 		most = max(most, l.afterTimeout.limit(risked, now))

@@ -130,6 +130,7 @@ func TestOnlyFailuresAndMaximumsLowerTheFloor(t *testing.T) {
 	d.wave(25*time.Second, accepted)
 	equal(t, "concurrency after it", d.Concurrency(), 32)
 
+	d.wave(25*time.Second, accepted)
 	d.wave(30*time.Second, timedOut)
 	equal(t, "concurrency after timeouts", d.Concurrency(), 16)
 	d.pass(d.wait())
