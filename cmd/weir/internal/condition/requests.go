@@ -11,6 +11,7 @@ import (
 type RequestSettings struct {
 	Timeout        time.Duration
 	TimeoutSetting string
+	HasFloor       bool
 	FloorSetting   string
 	MaximumSetting string // "" if none can raise the maximum
 }
@@ -22,8 +23,12 @@ func (s sinkJudge) timeoutHint() string {
 	if last == nil || s.Now.Sub(*last) > 2*s.Timeout+badAfter {
 		return ""
 	}
-	return fmt.Sprintf("Requests time out after %s. If the endpoint needs longer, raise %s. ",
+	hint := fmt.Sprintf("Requests time out after %s. If the endpoint needs longer, raise %s. ",
 		units.FormatDuration(s.Timeout), s.TimeoutSetting)
+	if s.HasFloor {
+		hint += "If they wait in its queue, lower " + s.FloorSetting + ". "
+	}
+	return hint
 }
 
 // concurrencyHint returns sentences to append if more concurrent requests could speed up delivery, and otherwise "".
@@ -34,8 +39,8 @@ func (s sinkJudge) concurrencyHint() string {
 	case !r.AtLimit, s.timeoutHint() != "":
 		return ""
 	case r.Limit < r.Maximum:
-		return fmt.Sprintf(". Adaptive concurrency allows %s. If the endpoint can take more, raise %s",
-			inFlight, s.FloorSetting)
+		return fmt.Sprintf(". Adaptive concurrency allows %s, to keep the latency low. If the endpoint has idle workers "+
+			"and no other senders, raise %s", inFlight, s.FloorSetting)
 	case s.MaximumSetting != "":
 		return fmt.Sprintf(". The maximum is %s. If the endpoint can take more, raise %s", inFlight, s.MaximumSetting)
 	}

@@ -23,7 +23,7 @@ func TestASinkThatIsBehindNamesOnlyTheSettingThatWouldHelp(t *testing.T) {
 		s := newScene()
 		s.wait(time.Minute)
 		s.sink.Requests = tc.requests
-		s.known.RequestSettings = RequestSettings{30 * time.Second, "TIMEOUT", "FLOOR", "MAXIMUM"}
+		s.known.RequestSettings = RequestSettings{30 * time.Second, "TIMEOUT", false, "FLOOR", "MAXIMUM"}
 		text := s.textOf("behind")
 		for _, name := range []string{"TIMEOUT", "FLOOR", "MAXIMUM"} {
 			if strings.Contains(text, name) != (name == tc.want) {

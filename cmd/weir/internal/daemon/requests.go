@@ -22,6 +22,7 @@ func requestsStatus(r drain.RequestStats) admin.Requests {
 
 func requestSettings(cfg *config.Config, s *config.Sink) (r condition.RequestSettings) {
 	r.Timeout, r.TimeoutSetting = cfg.RequestTimeout(s)
+	r.HasFloor = cfg.DrainOf(s).MinConcurrency > 1
 	r.FloorSetting, r.MaximumSetting = cfg.ConcurrencySettings(s)
 	return r
 }

@@ -200,7 +200,7 @@ var sinkSeries = []seriesDef{
 	{"weir_batches_in_flight", "Batches that are being delivered.", []string{"shard"}},
 	{"weir_sink_panics_total", "Recovered panics in the sink or the delivery loop.", []string{"shard"}},
 	{"weir_sink_bad_outcomes_total", "Sink results that did not account for every record.", []string{"shard"}},
-	{"weir_sink_timeouts_total", "Sink calls that were abandoned because they ignored their deadline.", []string{"shard"}},
+	{"weir_sink_timeouts_total", "Sink calls that ignored their deadline, and were abandoned.", []string{"shard"}},
 	{"weir_sink_requests_in_flight", "Requests that wait for the endpoint's response.", nil},
 	{"weir_sink_concurrency_limit", "Requests that may be in flight at present.", nil},
 	{"weir_sink_request_seconds", "Duration of the requests that were sent, whatever their outcome.", nil},
