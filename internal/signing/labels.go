@@ -106,8 +106,6 @@ func hasAttachment(text string) bool {
 // Warning describes a part of a text that is probably not meant as a secret. It names a line, and quotes nothing.
 type Warning struct {
 	Text string
-	// Guessable is set if that part verifies requests, and is too common a word to have been chosen as a secret.
-	Guessable bool
 }
 
 const (
@@ -144,23 +142,10 @@ func (f secretForm) review(entries []entry) (secrets []entry, warnings []Warning
 		case isIgnored:
 			warnings = append(warnings, Warning{Text: place + ignoredLabel})
 		case isLabel:
-			warnings = append(warnings, Warning{Text: place + keptLabel, Guessable: isCommonLabel(e.text)})
+			warnings = append(warnings, Warning{Text: place + keptLabel})
 		case hasAttachment(e.text):
 			warnings = append(warnings, Warning{Text: place + attachment})
 		}
 	}
-	return secrets, merge(warnings)
-}
-
-// merge joins the neighboring warnings that have the same text.
-func merge(warnings []Warning) (merged []Warning) {
-	for _, w := range warnings {
-		last := len(merged) - 1
-		if last < 0 || merged[last].Text != w.Text {
-			merged = append(merged, w)
-		} else if w.Guessable {
-			merged[last].Guessable = true
-		}
-	}
-	return merged
+	return secrets, slices.Compact(warnings)
 }
