@@ -74,10 +74,10 @@ func Listen(path string) (*Socket, error) {
 	}
 	s := &Socket{path: path, lock: lock}
 	if err := removeStale(path); err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, unlock(lock))
 	}
 	if err := s.listen(); err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return nil, errors.Join(err, unlock(lock))
 	}
 	return s, nil
 }
@@ -107,6 +107,12 @@ func lockBeside(path string) (*os.File, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
+}
+
+// unlock releases and closes a lock. Closing alone would leave it held by a child process between fork and exec.
+func unlock(lock *os.File) error {
+	_ = unix.Flock(int(lock.Fd()), unix.LOCK_UN) // closing the last copy unlocks too
+	return lock.Close()
 }
 
 // removeStale removes a socket that this user owns and that has no listener. Anything else at path
@@ -209,7 +215,7 @@ func (s *Socket) unlink() error {
 func (s *Socket) Close() error {
 	s.once.Do(func() {
 		if s.err = s.UnixListener.Close(); s.lock != nil {
-			s.err = errors.Join(s.err, s.unlink(), s.lock.Close())
+			s.err = errors.Join(s.err, s.unlink(), unlock(s.lock))
 		}
 	})
 	return s.err

@@ -300,8 +300,11 @@ func (l *dirLock) Check() error {
 	return pathError("lock", l.name, err)
 }
 
-// Close implements Lock.
-func (l *dirLock) Close() error { return l.file.Close() }
+// Close implements Lock. It unlocks first, because a child process shares the lock between its fork and its exec.
+func (l *dirLock) Close() error {
+	_ = onFD(l.file, func(fd int) error { return unix.Flock(fd, unix.LOCK_UN) }) // closing the last copy unlocks too
+	return l.file.Close()
+}
 
 func (d *Dir) openOrCreate(name string) (*os.File, error) {
 	var err error
