@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/host"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -32,12 +33,15 @@ func isHeavy(b *Batch) bool {
 func isLight(b *Batch) bool { return !isHeavy(b) }
 
 // Run reads batches until ctx is done, and then returns nil. It returns an error if the log is closed, or after a
-// panic. It needs its own goroutine, whose thread exits with it, and may be called only once.
+// panic. It needs its own goroutine, and may be called only once.
 //
-// Heavy batches are read on that thread, with low priority. Light batches are read by an ordinary goroutine, because
-// waking the thread would cost more than reading them.
+// In weir's own process, heavy batches are read with low priority, on a thread that exits with that goroutine. Light
+// batches are read by an ordinary goroutine, because waking the thread would cost more than reading them.
 func (r *Batcher) Run(ctx context.Context, to Consumer) (err error) {
 	defer r.reader.Close() // read-only
+	if !host.OwnsProcess(ctx) {
+		return r.readWhile(ctx, to, func(*Batch) bool { return true })
+	}
 	lockBatcherThread()
 	for err == nil && ctx.Err() == nil {
 		if err = r.readWhile(ctx, to, isHeavy); err != nil {

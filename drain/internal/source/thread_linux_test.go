@@ -16,12 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/internal/host"
 )
 
 // runBatcher reads batches of the given sizes on a new goroutine. It calls each on the thread that has read a batch.
-func runBatcher(t *testing.T, each func(), sizes ...int) (err error) {
+func runBatcher(ctx context.Context, t *testing.T, each func(), sizes ...int) (err error) {
 	r := newRig(t, pace.Size{Records: 1000, Bytes: 1 << 20}, 0)
-	ctx, stop := context.WithCancel(t.Context())
+	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	pushNext := func() {
 		if len(sizes) == 0 {
@@ -54,10 +55,17 @@ func TestOnlyHeavyBatchesAreReadAtLowPriority(t *testing.T) {
 	normal := priority()
 	low := max(normal-batcherNice, 1)
 	var got []int
-	err := runBatcher(t, func() { got = append(got, priority()) }, heavyRecords, 1, 1, heavyRecords, heavyRecords)
+	note := func() { got = append(got, priority()) }
+	err := runBatcher(host.WithOwnProcess(t.Context()), t, note, heavyRecords, 1, 1, heavyRecords, heavyRecords)
 	want := []int{low, low, normal, normal, low} // each follows from the batch before
 	if err != nil || !slices.Equal(got, want) || priority() != normal {
 		t.Errorf("got %v, %v, want %v; the caller has %d", got, err, want, priority())
+	}
+
+	got = nil
+	err = runBatcher(t.Context(), t, note, heavyRecords, heavyRecords)
+	if err != nil || !slices.Equal(got, []int{normal, normal}) {
+		t.Errorf("in another program: got %v, %v, want the priority %d", got, err, normal)
 	}
 }
 
@@ -67,7 +75,7 @@ func TestTheThreadExitsWithTheBatcher(t *testing.T) {
 		thread := os.Getpid()
 		// The main thread cannot exit. Go parks it forever instead, so this repeats at most once.
 		for thread == os.Getpid() {
-			err := runBatcher(t, func() {
+			err := runBatcher(host.WithOwnProcess(t.Context()), t, func() {
 				thread = unix.Gettid()
 				if panics {
 					panic("test")

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/observe"
+	"github.com/weir-agent/weir/internal/host"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
@@ -96,7 +97,7 @@ func (v *delivery) start() {
 	v.mu.Unlock()
 	v.cancel = cancel
 	go func() {
-		err := d.Run(ctx)
+		err := d.Run(host.WithOwnProcess(ctx))
 		v.ended <- err
 		if ctx.Err() == nil {
 			select {

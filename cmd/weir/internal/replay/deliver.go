@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/internal/host"
 	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -128,7 +129,7 @@ func (p *Plan) deliverStage(ctx context.Context, shards []*shard, queue *deadlet
 	}
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	go func() { ended <- d.Run(running) }()
+	go func() { ended <- d.Run(host.WithOwnProcess(running)) }()
 	p.await(ctx, d, shards, queue, to)
 	stop()
 	if err := <-ended; err != nil {
