@@ -46,6 +46,11 @@ type Drain struct {
 	ran         atomic.Bool
 }
 
+// engineShard is a Shard of package engine, which has settings that Options does not export.
+type engineShard interface {
+	OnQueueFailure() func(error)
+}
+
 // requeueWorker is the shard number of the worker that delivers requeued and parked letters.
 const requeueWorker = -1
 
@@ -85,6 +90,9 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 		reading.FirstStored = filled.FirstStored
 	}
 	for _, shard := range shards {
+		if s, ok := any(shard).(engineShard); ok {
+			d.retries.StoreFailed = s.OnQueueFailure()
+		}
 		start := shard.Stats()
 		w := newWorker(start.Shard, &filled, turns)
 		w.meter.update(func(st *ShardStats) {

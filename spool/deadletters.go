@@ -20,7 +20,7 @@ func (q *Queue) DeadLetters() iter.Seq2[deadletter.Letter, error] {
 			yield(deadletter.Letter{}, ErrClosed)
 			return
 		}
-		for letter, err := range q.storage.letters.InLogOrder(deadletter.Dead) {
+		for letter, err := range q.delivery.Letters.InLogOrder(deadletter.Dead) {
 			if !yield(letter, err) {
 				return
 			}
@@ -32,7 +32,7 @@ func (q *Queue) DeadLetters() iter.Seq2[deadletter.Letter, error] {
 // them. If an id is not that of a dead letter, nothing changes, and the error wraps deadletter.ErrNotFound.
 func (q *Queue) Requeue(ctx context.Context, ids ...record.ID) error {
 	return q.changeLetters("requeue", ids, func([]record.Coordinate) error {
-		_, err := q.storage.letters.Requeue(ctx, ids...)
+		_, err := q.delivery.Letters.Requeue(ctx, ids...)
 		return err
 	})
 }
@@ -43,8 +43,8 @@ func (q *Queue) Drop(ctx context.Context, ids ...record.ID) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		dropped.Note(q.log, q.storage.account, q.storage.path, datadir.DefaultSink, letters)
-		_, err := q.storage.letters.Drop(context.WithoutCancel(ctx), ids...) // they are counted as dropped by now
+		dropped.Note(q.log, q.delivery.Account, q.storage.path, datadir.DefaultSink, letters)
+		_, err := q.delivery.Letters.Drop(context.WithoutCancel(ctx), ids...) // they are counted as dropped by now
 		return err
 	})
 }
@@ -61,7 +61,7 @@ func (q *Queue) changeLetters(verb string, ids []record.ID, change func([]record
 	}
 	var letters []record.Coordinate
 	for _, id := range ids {
-		letter, err := q.storage.letters.Get(id)
+		letter, err := q.delivery.Letters.Get(id)
 		if err == nil && letter.Kind() != deadletter.Dead {
 			err = deadletter.ErrNotFound
 		}

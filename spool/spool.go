@@ -112,14 +112,12 @@ func open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 	logs := loggers{unlimited: cmp.Or(o.Logger, slog.Default()).With("spool", dir)}
 	logs.log = eventlog.Limited(logs.unlimited)
 	disk := &storage{loggers: logs}
-	if err := disk.open(dir, o); err != nil {
+	d := &delivery{disk: disk}
+	if err := disk.open(dir, o.MaxBytes, d.describe(sink, o)); err != nil {
 		return nil, errors.Join(err, disk.close())
 	}
-	d, err := startDelivery(disk, sink, o)
-	if err != nil {
-		return nil, errors.Join(err, disk.close())
-	}
-	w := &writer{shard: disk.shard}
+	d.start()
+	w := &writer{shard: disk.engine.WAL.Writable()[0]}
 	return &Queue{
 		log: logs.log, storage: disk, delivery: d, writer: w, maxBytes: o.MaxBytes, closed: make(chan struct{}),
 	}, nil
@@ -195,7 +193,7 @@ const shortestPoll, longestPoll = time.Millisecond, 50 * time.Millisecond
 // ctx ends first, the error wraps that of ctx, and says how many records wait and why.
 func (q *Queue) Wait(ctx context.Context) error {
 	for pause := shortestPoll; q.Stats().Waiting > 0; pause = min(2*pause, longestPoll) {
-		q.delivery.drain.EndLinger()
+		q.delivery.State().Drain.EndLinger()
 		select {
 		case <-time.After(pause):
 		case <-q.closed:

@@ -19,6 +19,7 @@ type disk struct {
 	shards   Shards
 	reporter Reporter
 	removing chan struct{} // see Queue
+	failed   func(error)   // Queue.StoreFailed
 
 	busy          bool
 	closed        bool      // the store is
@@ -72,6 +73,9 @@ func (d *disk) job(work func() error, done func(err error, now time.Time)) {
 		d.busy = false
 		if err != nil {
 			d.reporter.Failed(err)
+		}
+		if err != nil && d.failed != nil {
+			d.failed(err)
 		}
 		done(err, now)
 	})

@@ -17,6 +17,9 @@ import (
 
 // Queue is the retry queue of one sink. It is safe for concurrent use, and only Run and Discard do I/O.
 type Queue struct {
+	// StoreFailed, if it is set before Run, gets the errors of the store.
+	StoreFailed func(error)
+
 	store  *deadletter.Store
 	sender *send.Sender
 	worker send.Worker
@@ -54,7 +57,7 @@ func (q *Queue) Run(ctx context.Context, shards Shards, reporter Reporter) error
 	keys := &keyOrder{index: &q.index, store: q.store, shards: shards, sender: q.sender}
 	d := &disk{
 		store: q.store, index: &q.index, keys: keys, loop: loop, sender: q.sender, shards: shards, reporter: reporter,
-		removing: q.removing, scanAt: time.Now(),
+		removing: q.removing, scanAt: time.Now(), failed: q.StoreFailed,
 	}
 	w := &worker{
 		index: &q.index, keys: keys, disk: d, loop: loop, sender: q.sender, shards: shards, reporter: reporter,

@@ -94,7 +94,7 @@ func Open(o Options) *Account {
 
 func (a *Account) openShard(number int, cursor Cursor) *Shard {
 	s := &Shard{sinkCursor: cursor, account: a, number: number, log: a.opts.Log.Shards()[number]}
-	s.twins = map[wab.Position]record.ID{}
+	s.overlaps = map[wab.Position]record.ID{}
 	s.acceptedEarly = map[wab.Position]record.ID{}
 	at, _ := cursor.Cursor()
 	s.tally, s.continued = tally.Of(cursorfile.State{Next: at, Finished: cursor.Finished(), Note: cursor.Note()})

@@ -85,9 +85,9 @@ func TestASinkCountsItsOwnRecordsAndStoresThatBeforeTheLogMovesOn(t *testing.T) 
 	o.Cursors = []Cursor{group.Consumers("a")[0]}
 	a := Open(o)
 	if b, _ := a.Balance(nil); !b.Estimated {
-		t.Errorf("before the census, the balance is %+v", b)
+		t.Errorf("before the backlog scan, the balance is %+v", b)
 	}
-	must(t, a.TakeCensus(t.Context()))
+	must(t, a.ScanBacklog(t.Context()))
 	write(t, o, 1, "four")
 	write(t, o, 2, "for a third")
 	for n := uint64(1); n <= 3; n++ {

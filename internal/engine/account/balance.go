@@ -42,7 +42,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (Balance, Losses) {
 	var total tally.Counts
 	var inLog int64
 	for i, s := range a.shards {
-		inLog += max(u.shards[i].own, u.shards[i].twins)
+		inLog += max(u.shards[i].own, u.shards[i].overlaps)
 		b.Estimated = b.Estimated || !u.shards[i].exact
 		b.AtLeast = b.AtLeast || s.tally.Gaps > 0 || s.tally.Total[tally.Uncounted] > 0
 		b.Delivered += int64(s.tally.Delivered)

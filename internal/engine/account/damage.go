@@ -139,5 +139,5 @@ func (s *Shard) chargeLocked(d segfile.Damage, pos wab.Position, finished tally.
 	case !s.tally.Ranges(tally.Uncounted).Has(fresh[0].From):
 		s.addLocked(tally.Outcome{Kind: tally.Uncounted, Records: 1, Ranges: fresh})
 	}
-	s.census.outdate()
+	s.scanned.outdate()
 }

@@ -78,7 +78,7 @@ func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.
 		switch {
 		case !a.opts.Letters.Has(l.ID): // an operator has dropped it meanwhile
 		case backlogs[home].Has(pos) && home.takes(l.Source, pos) && !home.isForeign(l.Segment):
-			delete(home.twins, pos)
+			delete(home.overlaps, pos)
 			home.acceptedEarly[pos] = l.ID
 			a.removing[l.ID] = true
 		default:

@@ -21,7 +21,7 @@ func (s *Shard) GivenUp(kind tally.Kind, letters []record.Coordinate, remove fun
 		given := positions(home.number, letters)
 		home.addLocked(tally.Outcome{Kind: kind, Records: given.Count(), Ranges: given})
 		home.tally.Total[tally.Moved] += given.Count()
-		home.separateTwinsLocked(given)
+		home.separateOverlapsLocked(given)
 		home.noteLocked()
 	}
 	a.mu.Unlock()

@@ -11,15 +11,15 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// A twin is a letter whose record also waits in the log, as after a crash that came before the cursor was stored.
+// An overlap is a letter whose record also waits in the log, as after a crash that came before the cursor was stored.
 // It counts once, as a letter.
 
-// liveTwinsLocked counts the twins that are still in both places.
-func (s *Shard) liveTwinsLocked() (n int64) {
+// liveOverlapsLocked counts the overlaps that are still in both places.
+func (s *Shard) liveOverlapsLocked() (n int64) {
 	finished := s.finishedLocked()
-	for pos, id := range s.twins {
+	for pos, id := range s.overlaps {
 		if finished.Has(pos) {
-			delete(s.twins, pos)
+			delete(s.overlaps, pos)
 		} else if s.account.opts.Letters.Has(id) {
 			n++
 		}
@@ -27,10 +27,10 @@ func (s *Shard) liveTwinsLocked() (n int64) {
 	return n
 }
 
-// spareTwinsLocked takes the twins out of a loss or a delivery, because their letters live on.
-func (s *Shard) spareTwinsLocked(o tally.Outcome) tally.Outcome {
+// spareOverlapsLocked takes the overlaps out of a loss or a delivery, because their letters live on.
+func (s *Shard) spareOverlapsLocked(o tally.Outcome) tally.Outcome {
 	var spared tally.Ranges
-	for pos, id := range s.twins {
+	for pos, id := range s.overlaps {
 		if tally.Ranges(o.Ranges).Has(pos) && s.account.opts.Letters.Has(id) {
 			spared = append(spared, tally.Run(pos, 1))
 		}
@@ -56,8 +56,8 @@ func (a *Account) backlogsLocked() map[*Shard]tally.Ranges {
 	return backlogs
 }
 
-// findTwins reads the letters, and notes those that are twins.
-func (a *Account) findTwins() {
+// findOverlaps reads the letters, and notes those that are overlaps.
+func (a *Account) findOverlaps() {
 	backlogs := a.backlogsLocked()
 	if len(backlogs) == 0 {
 		return
@@ -69,17 +69,17 @@ func (a *Account) findTwins() {
 		}
 		takes := s.takes(letter.Source, pos)
 		if takes {
-			s.twins[pos] = letter.ID
+			s.overlaps[pos] = letter.ID
 		}
-		// A change of sources can make a twin of a letter that was counted, or leave one uncounted.
+		// A change of sources can make an overlap of a letter that was counted, or leave one uncounted.
 		former := a.opts.Former[s.number]
-		wasTwin := former.Needs(letter.Source, pos)
+		wasOverlap := former.Needs(letter.Source, pos)
 		former.Finished = nil // reroute has dealt with those
 		switch {
 		case !s.continued:
 		case takes && !former.Needs(letter.Source, pos):
 			s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
-		case wasTwin && !takes:
+		case wasOverlap && !takes:
 			s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
 		}
 	}
@@ -106,7 +106,7 @@ func (a *Account) Unlock(reread func()) {
 		store.Locked = 0
 	}
 	for _, s := range a.shards {
-		s.census.outdate()
+		s.scanned.outdate()
 		s.noteLocked()
 	}
 }
@@ -120,19 +120,19 @@ func (a *Account) Leaving(kind tally.Kind, letters []record.Coordinate) {
 	for _, s := range a.shards {
 		o := leaving(&s.tally, s.number, kind, letters)
 		s.addLocked(o)
-		s.separateTwinsLocked(o.Ranges)
+		s.separateOverlapsLocked(o.Ranges)
 		s.noteLocked()
 	}
 	a.mu.Unlock()
 	_ = a.Store() // the log reports the failure, and dropping letters may be the way to free space
 }
 
-// separateTwinsLocked counts the twins among letters that leave the store apart from their records.
-func (s *Shard) separateTwinsLocked(letters tally.Ranges) {
+// separateOverlapsLocked counts the overlaps among letters that leave the store apart from their records.
+func (s *Shard) separateOverlapsLocked(letters tally.Ranges) {
 	waiting := letters.Without(s.finishedLocked())
-	for pos := range s.twins {
+	for pos := range s.overlaps {
 		if waiting.Has(pos) {
-			delete(s.twins, pos)
+			delete(s.overlaps, pos)
 			s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
 		}
 	}
@@ -185,7 +185,7 @@ func (a *Account) inherit(letters []deadletter.Letter, add func() error) error {
 	return err
 }
 
-// expect returns the letters that the sink has neither in its store nor in its backlog. The latter become twins.
+// expect returns the letters that the sink has neither in its store nor in its backlog. The latter become overlaps.
 func (a *Account) expect(letters []deadletter.Letter) (fresh []record.Coordinate) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -196,7 +196,7 @@ func (a *Account) expect(letters []deadletter.Letter) (fresh []record.Coordinate
 		switch {
 		case a.opts.Letters.Has(l.ID):
 		case backlogs[s].Has(pos) && s.takes(l.Source, pos) && !s.isForeign(l.Segment):
-			s.twins[pos] = l.ID
+			s.overlaps[pos] = l.ID
 		default:
 			fresh = append(fresh, l.Coordinate)
 		}

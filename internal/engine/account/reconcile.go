@@ -11,7 +11,7 @@ import (
 // negative while a letter is counted in two places, as it is on its way into or out of the queue.
 func (a *Account) shortfallLocked() (n int64) {
 	for _, s := range a.shards {
-		n += s.tally.Queued() + s.liveTwinsLocked()
+		n += s.tally.Queued() + s.liveOverlapsLocked()
 	}
 	return n - a.opts.Letters.Stats().Letters - int64(a.shards[0].tally.Store.Locked)
 }
@@ -28,7 +28,7 @@ func (a *Account) unknownLocked() uint64 { return uint64(max(a.shortfallLocked()
 //	fewer           it was closed cleanly, or is damaged  lost
 //	fewer           otherwise                             unknown
 func (a *Account) reconcileLetters() {
-	a.findTwins()
+	a.findOverlaps()
 	first := a.shards[0]
 	now, seen := a.opts.Letters.Stats(), first.tally.Store
 	store := &first.tally.Store

@@ -37,10 +37,10 @@ type Shard struct {
 	continued bool // the tally is from an earlier run
 
 	// Guarded by account.mu:
-	tally  tally.Tally
-	torn   tally.Ranges // never acked, and so never stored
-	twins  map[wab.Position]record.ID
-	census census
+	tally    tally.Tally
+	torn     tally.Ranges // never acked, and so never stored
+	overlaps map[wab.Position]record.ID
+	scanned  backlogScan
 	// acceptedEarly has the unfinished records whose letter the endpoint has accepted.
 	acceptedEarly map[wab.Position]record.ID
 }
@@ -56,10 +56,10 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 		if o.Kind == tally.Accepted && o.Records > 0 {
 			s.account.lastAccepted = time.Now()
 		}
-		s.census.finished += o.Records
+		s.scanned.finished += o.Records
 		s.settleEarlyLocked(o)
 		if o.Kind != tally.Passed {
-			o = s.spareTwinsLocked(o)
+			o = s.spareOverlapsLocked(o)
 		}
 		s.addLocked(o)
 	}
@@ -73,7 +73,7 @@ func (s *Shard) discardedLocked(o tally.Outcome) tally.Outcome {
 	counted := holes.Count() - holes.Without(o.Ranges).Count()
 	o.Records -= min(counted, o.Records)
 	o.Kind = s.account.discardAs
-	s.census.outdate()
+	s.scanned.outdate()
 	return o
 }
 

@@ -27,9 +27,9 @@ type shardBacklog struct {
 	own        int64 // those of them that are for the sink
 	exact      bool  // otherwise own may include others
 
-	spilled deadletter.Amount
-	twins   int64 // unfinished records that have had a letter since before the start
-	copying int64 // unfinished records whose letter has just been stored
+	spilled  deadletter.Amount
+	overlaps int64 // unfinished records that have had a letter since before the start
+	copying  int64 // unfinished records whose letter has just been stored
 }
 
 // Backlog is the part of one shard that is in the log or spilled.
@@ -57,7 +57,7 @@ func (a *Account) undeliveredLocked() Undelivered {
 	for _, s := range a.shards { // before the letters, so that one which arrives meanwhile is not taken for unknown
 		b := s.countLocked()
 		u.shards = append(u.shards, b)
-		queued += s.tally.Queued() + b.twins
+		queued += s.tally.Queued() + b.overlaps
 	}
 	u.letters = a.opts.Letters.Stats()
 
@@ -65,7 +65,7 @@ func (a *Account) undeliveredLocked() Undelivered {
 	unexpected := u.letters.Letters + u.locked + int64(a.shards[0].tally.Store.Unknown) - queued
 	for i := range u.shards {
 		b := &u.shards[i]
-		b.copying = max(min(unexpected, b.spilled.Letters, b.own-b.twins), 0)
+		b.copying = max(min(unexpected, b.spilled.Letters, b.own-b.overlaps), 0)
 		unexpected -= b.copying
 	}
 	return u
@@ -78,7 +78,7 @@ func (s *Shard) countLocked() shardBacklog {
 	b := shardBacklog{
 		logBytes: log.BacklogBytes,
 		finished: int64(ahead.Count() - ahead.Without(s.Finished()).Count()),
-		twins:    s.liveTwinsLocked(),
+		overlaps: s.liveOverlapsLocked(),
 		spilled:  s.account.opts.Letters.InShard(s.number, deadletter.Spilled),
 	}
 	b.unfinished = max(log.BacklogRecords-b.finished, 0)
@@ -106,7 +106,7 @@ func (u Undelivered) Backlog(shard int) Backlog {
 		}
 		b.spilled.Letters = max(b.spilled.Letters, u.shards[0].spilled.Letters)
 	}
-	inBoth := min(b.twins+b.copying, b.spilled.Letters, b.unfinished)
+	inBoth := min(b.overlaps+b.copying, b.spilled.Letters, b.unfinished)
 	return Backlog{
 		Records: b.unfinished + b.spilled.Letters - inBoth,
 		Spilled: b.spilled.Letters,
@@ -127,7 +127,7 @@ func (u Undelivered) LimitBytes() (n int64) {
 func (u Undelivered) Waiting() int64 {
 	n := u.Letters(deadletter.Spilled) + u.locked
 	for _, b := range u.shards {
-		n += max(b.own-b.twins, 0) - b.copying
+		n += max(b.own-b.overlaps, 0) - b.copying
 	}
 	return n
 }

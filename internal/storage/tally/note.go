@@ -7,7 +7,7 @@ import (
 )
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
-// values in the order of fields and of trailer. If there are tenures, their number and their values follow.
+// values in the order of fields and of trailer. If there are coverages, their number and their values follow.
 const version = 1
 
 // fields calls visit for each stored value.
@@ -40,10 +40,10 @@ func (t *Tally) trailer(visit func(*uint64)) {
 	visit(&t.Store.AcknowledgedUnknown)
 }
 
-// tenures calls visit for the values that version 1.5.0 lacks. It treats them as version 1.2.0 treats the trailer.
-func (t *Tally) tenures(visit func(*uint64)) {
-	for i := range t.Tenures {
-		past := &t.Tenures[i]
+// coverages calls visit for the values that version 1.5.0 lacks. It treats them as version 1.2.0 treats the trailer.
+func (t *Tally) coverages(visit func(*uint64)) {
+	for i := range t.Coverages {
+		past := &t.Coverages[i]
 		for word := range past.Sources {
 			visit(&past.Sources[word])
 		}
@@ -61,9 +61,9 @@ func (t *Tally) Note() cursorfile.Note {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	if len(t.Tenures) > 0 {
-		b = append(b, byte(len(t.Tenures)))
-		t.tenures(write)
+	if len(t.Coverages) > 0 {
+		b = append(b, byte(len(t.Coverages)))
+		t.coverages(write)
 	}
 	return cursorfile.Note{Data: b}
 }
@@ -115,9 +115,9 @@ func parse(b []byte) (t Tally, ok bool) {
 	}
 	t.trailer(read)
 	if len(b) > 0 {
-		t.Tenures = make([]Tenure, b[0])
+		t.Coverages = make([]Coverage, b[0])
 		b = b[1:]
-		t.tenures(read)
+		t.coverages(read)
 	}
 	return t, ok
 }

@@ -94,8 +94,8 @@ type Tally struct {
 	At segfile.Position // the cursor
 	// From is where the tally's knowledge begins. Any later record that is finished and in no span was passed.
 	From segfile.Position
-	// Tenures extends that knowledge to earlier records, for the sources that the sink has kept. The oldest is first.
-	Tenures []Tenure
+	// Coverages extends that knowledge to earlier records, for the sources that the sink has kept. The oldest is first.
+	Coverages []Coverage
 	// Sources is a hash of the sink's sources, and Rerouted is how far the cursor had come when they last changed.
 	// Before that position, a span may hold for some sources only.
 	Sources  uint64

@@ -23,8 +23,8 @@ func TestAFullTallyForgetsDetailsButNoLoss(t *testing.T) {
 		full.Add(Outcome{Kind: Expired + Kind(n%4), Records: 1 << 50, Ranges: Ranges{Run(lost(n), 1)}}, 1<<33)
 		full.AddRun(math.MaxUint64 - n)
 	}
-	widest := Tenure{Sources: [4]uint64{1 << 63, 1 << 63, 1 << 63, 1 << 63}, From: lost(0)}
-	full.Tenures = slices.Repeat([]Tenure{widest}, maxTenures)
+	widest := Coverage{Sources: [4]uint64{1 << 63, 1 << 63, 1 << 63, 1 << 63}, From: lost(0)}
+	full.Coverages = slices.Repeat([]Coverage{widest}, maxCoverages)
 	file := cursorfile.New(vfstest.NewDisk(), "cursor", 1, 0)
 	if err := file.Save(cursorfile.State{Note: full.Note()}); err != nil {
 		t.Fatal(err)

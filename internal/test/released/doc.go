@@ -25,7 +25,7 @@
 //	spilled    a busy order key: most of its queue is in deadletter/, whose segments are gone, and the rest in the log
 //	ranged     a cursor with a finished range, which fresh_first has delivered ahead of the backlog
 //	restarted  a lineage of 42 runs: those of confirmed segments, and one whose segment was found unsealed
-//	rerouted   a tally with a tenure, which proves that its sink has had the parked record of a removed sink
+//	rerouted   a tally with a coverage, which proves that its sink has had the parked record of a removed sink
 //	verified   a stored request whose signature the source has verified, with the id of its event
 //	subscribed the filter that an MQTT connector has subscribed to; internal/connectors tests it
 //	history    two samples of the live page's charts

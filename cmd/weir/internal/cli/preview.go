@@ -95,13 +95,13 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 			datadir.KeyName(id), missing[id])
 	}
 	changes, err := inventory.Changes(dir, plan, codec)
-	handovers, unread := inventory.Handovers(dir, plan, codec)
-	lines = append(lines, describeChanges(changes, handovers)...)
+	migrations, unread := inventory.Migrations(dir, plan, codec)
+	lines = append(lines, describeChanges(changes, migrations)...)
 	return lines, errors.Join(unmeasured, err, unread)
 }
 
 // describeChanges says where the undelivered records go, first those in the log or spilled, and then the other letters.
-func describeChanges(inLog map[string]inventory.Change, handovers []inventory.Handover) (lines []string) {
+func describeChanges(inLog map[string]inventory.Change, migrations []inventory.Migration) (lines []string) {
 	sayIfAny := func(n int64, format string, args ...any) {
 		if n > 0 {
 			lines = append(lines, fmt.Sprintf(format, args...))
@@ -111,7 +111,7 @@ func describeChanges(inLog map[string]inventory.Change, handovers []inventory.Ha
 	for name, change := range inLog {
 		loses[name] = change.Loses
 	}
-	for _, h := range handovers {
+	for _, h := range migrations {
 		loses[h.Sink] += h.Spilled
 	}
 	for _, name := range slices.Sorted(maps.Keys(loses)) {
@@ -119,9 +119,9 @@ func describeChanges(inLog map[string]inventory.Change, handovers []inventory.Ha
 			"source, unless those have them", name, loses[name])
 		sayIfAny(inLog[name].Gains, "sink %s will also get %d records that are in the log", name, inLog[name].Gains)
 	}
-	for _, h := range handovers {
-		for _, heir := range slices.Sorted(maps.Keys(h.Gains)) {
-			sayIfAny(h.Gains[heir], "sink %s will also get %d records that sink %s has spilled", heir, h.Gains[heir], h.Sink)
+	for _, h := range migrations {
+		for _, to := range slices.Sorted(maps.Keys(h.Gains)) {
+			sayIfAny(h.Gains[to], "sink %s will also get %d records that sink %s has spilled", to, h.Gains[to], h.Sink)
 		}
 		sayIfAny(h.Parked, "%d parked or requeued records of sink %s go to the sinks that take their source", h.Parked,
 			h.Sink)

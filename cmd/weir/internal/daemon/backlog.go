@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/segment"
 )
@@ -29,7 +28,6 @@ type limits struct {
 	// not add to it; the backlogs are measured again when it is used up.
 	allowance atomic.Int64
 	measuring sync.Mutex
-	setting   sync.Mutex // calls of SetLimits must not overlap
 }
 
 // admit implements wab.Options.Admit.
@@ -46,7 +44,7 @@ func (l *limits) admit(bytes int64) bool {
 		if limit == 0 {
 			continue
 		}
-		left := limit - v.account.Undelivered().LimitBytes()
+		left := limit - v.Account.Undelivered().LimitBytes()
 		if left <= 0 && s.WhenFull == config.SkipOldest {
 			signal(v.overLimit)
 			left = limit / skipShare
@@ -63,28 +61,11 @@ func (l *limits) admit(bytes int64) bool {
 
 // applyLimits gives the log and the dead-letter queues the size limits of a reloaded configuration.
 func (l *limits) applyLimits(cfg *config.Config) {
-	l.setLogLimits()
+	l.storage.engine.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(cfg))
 	l.storage.wab.SetRetention(l.retainer.retention(cfg))
 	for _, v := range l.sinks.deliveries {
-		v.dead.SetMaxBytes(cfg.Drain.DeadLetterBytes)
+		v.Letters.SetMaxBytes(cfg.Drain.DeadLetterBytes)
 	}
-	l.remeasure()
-}
-
-// setLogLimits gives the log the size limits of the current configuration.
-func (l *limits) setLogLimits() {
-	l.setting.Lock()
-	defer l.setting.Unlock()
-	cfg := l.settings.config()
-	_ = l.storage.wab.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(&cfg)) // a configured size is never negative
-}
-
-// followFreedSpace raises the default wab.max_bytes whenever more space becomes free, until ctx is done.
-func (l *limits) followFreedSpace(ctx context.Context) {
-	datadir.FollowFreedSpace(ctx, l.storage.data, func() {
-		l.setLogLimits()
-		l.remeasure()
-	})
 }
 
 // minFreeBytes returns wab.Options.MinFreeBytes, in which 0 means the default.
@@ -117,37 +98,26 @@ func (l *limits) skipOldest(ctx context.Context, i int) {
 		cfg := l.settings.config()
 		s := cfg.AllSinks()[i]
 		limit := s.BacklogLimit(l.storage.wab.MaxBytes())
-		if s.WhenFull != config.SkipOldest || v.account.Undelivered().LimitBytes() < limit {
+		if s.WhenFull != config.SkipOldest || v.Account.Undelivered().LimitBytes() < limit {
 			continue
 		}
-		n, err := v.discard(ctx, tally.OverLimit, limit-limit/skipShare)
+		n, err := v.Discard(ctx, tally.OverLimit, limit-limit/skipShare)
 		if n > 0 {
 			v.mu.Lock()
 			v.skippedAt = time.Now()
 			v.mu.Unlock()
-			v.log.Error("the backlog reached its limit; the sink will never get its oldest records", "records", n,
+			v.Log.Error("the backlog reached its limit; the sink will never get its oldest records", "records", n,
 				"since_startup", v.discarded(), "limit_bytes", limit)
 		}
 		if err != nil && ctx.Err() == nil {
-			v.log.Warn("cannot skip the oldest records; retrying", "error", err)
+			v.Log.Warn("cannot skip the oldest records; retrying", "error", err)
 		}
 	}
 }
 
-// discard calls Discard on the current drain, and gives up if that stops.
-func (v *delivery) discard(ctx context.Context, cause tally.Kind, keepBytes int64) (uint64, error) {
-	v.mu.Lock()
-	current, running := v.drain, v.running
-	v.mu.Unlock()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(running, cancel)()
-	return v.account.Discard(cause, func() (uint64, error) { return current.Discard(ctx, keepBytes) })
-}
-
 // discarded counts the records that were discarded since startup.
 func (v *delivery) discarded() (n uint64) {
-	for _, s := range v.stats().Shards {
+	for _, s := range v.Stats().Shards {
 		n += s.Discarded
 	}
 	return n

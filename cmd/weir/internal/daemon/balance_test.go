@@ -7,6 +7,9 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/engine"
+	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -23,10 +26,14 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer records.Close()
-		letters := storeWith(t, vfstest.NewDisk())
+		letters, err := deadletter.Open(vfstest.NewDisk(), deadletter.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
 		defer letters.Close()
-		d := daemonOn(records, letters)
 		shard := records.Shards()[0]
+		o := account.Options{Log: records, Damage: new(account.Damage), Letters: letters, Cursors: []account.Cursor{shard}}
+		set := &sinkSet{deliveries: []*delivery{{Delivery: &engine.Delivery{Account: account.Open(o)}}}}
 		deliverOne := func() wab.Position {
 			ticket, err := shard.Append(record.Durable, []byte("record"))
 			if err := errors.Join(err, ticket.Wait()); err != nil {
@@ -38,7 +45,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 		}
 
 		want := deliverOne()
-		err = d.sinks.storeCursors()
+		err = set.storeCursors()
 		stored, readErr := datadir.Cursors(disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
 		if got := stored[config.LogCursor][0].Next; got != want || err != nil || readErr != nil {
 			t.Errorf("the stored cursor is at %v, want %v; errors: %v, %v", got, want, err, readErr)
@@ -46,7 +53,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 
 		faults.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/cursor", Err: syscall.EIO, Sticky: true})
 		deliverOne()
-		if err := d.sinks.storeCursors(); !errors.Is(err, syscall.EIO) {
+		if err := set.storeCursors(); !errors.Is(err, syscall.EIO) {
 			t.Errorf("on a failing disk: %v", err)
 		}
 	})

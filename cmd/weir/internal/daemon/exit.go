@@ -34,14 +34,14 @@ func (sd *shutdown) deliverRest(deadline, exit time.Time) {
 		time.Until(deadline).Round(time.Second))
 	sd.outside.notifyState(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", time.Until(exit).Microseconds()))
 	for _, v := range sd.sinks.deliveries {
-		v.drain.Flush()
+		v.State().Drain.Flush()
 	}
 	interval := min(exitRetryInterval, time.Until(deadline)/exitRetries)
 	var retryAt time.Time
 	for now := time.Now(); now.Before(deadline) && sd.hasWork(); now = time.Now() {
 		if !now.Before(retryAt) { // a hold or a backoff may be longer than the time that is left
 			for _, v := range sd.sinks.deliveries {
-				v.drain.RetryNow()
+				v.State().Drain.RetryNow()
 			}
 			retryAt = now.Add(interval)
 		}
@@ -58,7 +58,7 @@ func (sd *shutdown) awaitFiles(deadline time.Time) {
 
 // hasWork asks the deliveries last, because all other records go to them.
 func (sd *shutdown) hasWork() bool {
-	if sd.inputs.sources.ReadsFiles() || !sd.reclaimer.quarantined.reread.Load() {
+	if sd.inputs.sources.ReadsFiles() || !sd.storage.engine.HasReclaimed() {
 		return true
 	}
 	handsOver := func(store admin.LetterStore) bool {
@@ -69,7 +69,7 @@ func (sd *shutdown) hasWork() bool {
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
-func (v *delivery) hasWork() bool { return v.account.Undelivered().HasWork() && !v.stats().Paused }
+func (v *delivery) hasWork() bool { return v.Account.Undelivered().HasWork() && !v.Stats().Paused }
 
 // remains counts what is not delivered.
 type remains struct {
@@ -86,7 +86,7 @@ func (sd *shutdown) remaining() (r remains) {
 	r.UnreadBytes, r.UnreadablePaths = sd.inputs.sources.UnreadFiles()
 	largest := make([]int64, len(sd.storage.wab.Shards())) // of the sinks' backlogs, which have the same records
 	for _, v := range sd.sinks.deliveries {
-		left := v.account.Undelivered()
+		left := v.Account.Undelivered()
 		for shard := range largest {
 			largest[shard] = max(largest[shard], left.Backlog(shard).Records)
 		}
@@ -101,10 +101,10 @@ func (sd *shutdown) remaining() (r remains) {
 	r.MissingKeys = len(sd.storage.codec.Missing())
 	bySink := map[string]account.Losses{}
 	for _, v := range sd.sinks.deliveries {
-		_, losses := v.account.Balance(nil)
-		bySink[v.name] = losses
+		_, losses := v.Account.Balance(nil)
+		bySink[v.Name] = losses
 		r.lost += losses.Records()
-		state := v.status(v.account.Undelivered(), 0, false)
+		state := v.status(v.Account.Undelivered(), 0, false)
 		r.ItemsDiscarded += state.ItemsDiscarded()
 	}
 	r.Losses = completion.Losses(condition.OfLosses(bySink))

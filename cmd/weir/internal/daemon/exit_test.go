@@ -91,7 +91,7 @@ func (r *exitRig) pushUntilPause() {
 		r.t.Fatal(err)
 	}
 	launchtest.Until(r.t, "a pause", func() bool {
-		return r.daemon.sinks.deliveries[0].stats().Shards[0].NextAttempt.After(time.Now())
+		return r.daemon.sinks.deliveries[0].Stats().Shards[0].NextAttempt.After(time.Now())
 	})
 }
 

@@ -16,7 +16,7 @@ func isNear(bytes, limit int64) bool { return bytes > limit/3*2 }
 // nearLimit implements drain.Options.NearLimit for v. It considers only the limits that refuse pushes.
 func (set *sinkSet) nearLimit(v *delivery) string {
 	cfg, log := set.settings.config(), set.storage.wab
-	left := v.account.Undelivered()
+	left := v.Account.Undelivered()
 	for i, s := range cfg.AllSinks() {
 		refuses := set.deliveries[i] == v && s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0
 		if refuses && isNear(left.LimitBytes(), s.MaxBacklogBytes) {

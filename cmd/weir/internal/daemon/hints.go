@@ -18,7 +18,7 @@ func (v *delivery) watchContentType(s *config.Sink, sink sinks.Sink) sinks.Sink 
 	}
 	return contenttype.Watch(sink, func() {
 		v.sentJSON.Store(true)
-		v.log.Warn("sink.http.content_type is not set", "hint", contenttype.Unset)
+		v.Log.Warn("sink.http.content_type is not set", "hint", contenttype.Unset)
 	})
 }
 

@@ -40,8 +40,8 @@ func (set *sinkSet) rememberSink(cfg *config.Config) {
 // holdOf implements admin.Options.Hold.
 func (set *sinkSet) holdOf(sink string) string {
 	for _, v := range set.deliveries {
-		reason := cmp.Or(set.holds[v.name], v.handoverHold())
-		if isMeant := sink == "" || sink == v.name; isMeant && reason != "" {
+		reason := cmp.Or(set.holds[v.Name], v.Hold())
+		if isMeant := sink == "" || sink == v.Name; isMeant && reason != "" {
 			return reason
 		}
 	}

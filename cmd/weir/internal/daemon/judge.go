@@ -40,9 +40,9 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quar
 			sink.BacklogGrowth = rp.trend.backlogGrowth(state, now)
 		}
 		sink.Progress = rp.progressOf(v, state, cfg.DrainOf(s).Linger, now)
-		state.Balance, sink.Losses = v.account.Balance(quarantined.skipped)
+		state.Balance, sink.Losses = v.Account.Balance(quarantined.skipped)
 		if !state.Balance.Estimated {
-			sample := waitingSample{at: now, records: state.Balance.Waiting, lettersAccepted: v.account.LettersAccepted()}
+			sample := waitingSample{at: now, records: state.Balance.Waiting, lettersAccepted: v.Account.LettersAccepted()}
 			if state.Spill != nil {
 				sample.spilled = state.Spill.Records
 			}
@@ -103,7 +103,7 @@ func (rp *reporter) acknowledge() (losses []admin.Condition, err error) {
 		}
 	}
 	for _, v := range rp.sinks.deliveries {
-		err = errors.Join(err, v.account.Acknowledge())
+		err = errors.Join(err, v.Account.Acknowledge())
 	}
 	return losses, err
 }

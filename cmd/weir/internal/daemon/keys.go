@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab/segment"
 )
@@ -26,7 +25,7 @@ type keyStore struct {
 	keys inventory.Keyring // guarded by mu
 	// unlocking holds the keys that were missing, until the dead letters are read again; guarded by mu.
 	unlocking map[uint32]time.Time
-	reloaded  chan struct{} // capacity 1; wakes the reclaimer
+	reloaded  chan struct{} // capacity 1; wakes tend
 }
 
 func (k *keyStore) keyring() inventory.Keyring {
@@ -66,17 +65,7 @@ func (k *keyStore) useKeys(keys [][]byte) error {
 			k.log.Warn("cannot seal the active segments; they need the old key until they are full", "error", err)
 		}
 	}
-	reread := func(sink string, store *deadletter.Store) {
-		if err := store.Reread(context.Background()); err != nil {
-			k.log.Error("cannot read the dead letters with the new keys; restart weir", "sink", sink, "error", err)
-		}
-	}
-	for _, store := range k.sinks.removed {
-		reread(store.Sink, store.Store)
-	}
-	for _, v := range k.sinks.deliveries {
-		v.account.Unlock(func() { reread(v.name, v.dead) })
-	}
+	k.storage.engine.RereadQueues()
 	k.mu.Lock()
 	k.unlocking = nil
 	k.mu.Unlock()
@@ -103,6 +92,18 @@ func (k *keyStore) lookForKeys() error {
 	}
 	defer signal(k.reloaded)
 	return k.useKeys(slices.Concat(k.keyring().Keys, keys))
+}
+
+// tend moves dead letters to the newest key at the start and after a reload, until ctx is done.
+func (k *keyStore) tend(ctx context.Context) {
+	for ctx.Err() == nil {
+		k.reencryptLetters(ctx)
+		select {
+		case <-k.reloaded:
+			k.storage.engine.Reclaim()
+		case <-ctx.Done():
+		}
+	}
 }
 
 // reencryptLetters rewrites the stores that need a key other than the first.

@@ -4,15 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // idleDaemon returns a daemon that delivers nothing until the test ends.
@@ -43,25 +39,6 @@ func TestFreshFirstYieldsOnlyToABacklogLimitThatRefuses(t *testing.T) {
 		}
 		if got := d.sinks.nearLimit(d.sinks.deliveries[0]); got != want {
 			t.Errorf("with %s, the limit is %q, want %q", whenFull, got, want)
-		}
-	}
-}
-
-func TestOnlyAnOrderedHeirWaitsForLettersThatCannotBeMoved(t *testing.T) {
-	parked := deadletter.Letter{Died: time.Now()}.As(deadletter.Failed)
-	parked.Coordinate = record.Coordinate{Segment: "shard_00/segment", Index: 1}
-	parked.Payload = []byte("record")
-	parked.ID = record.ComputeID(parked.Segment, parked.Index, parked.Payload)
-	removed := storeWith(t, vfstest.NewDisk(), parked)
-	defer removed.Close()
-
-	for orderKey, want := range map[string]bool{"{.key}": true, "": false} {
-		cfg := testConfig(t)
-		cfg.Drain.OrderKey = orderKey
-		d := idleDaemon(t, cfg)
-		d.sinks.holdHeirs(admin.LetterStore{Sink: "old", Store: removed, Removed: true}, syscall.ENOSPC)
-		if got := d.sinks.deliveries[0].awaits("old"); got != want {
-			t.Errorf("with the order key %q, the sink waits: %t", orderKey, got)
 		}
 	}
 }

@@ -11,9 +11,8 @@ import (
 // describeKeys adds the state of the sink's order keys to its status. It returns drain.KeyStats.OldestMoving.
 func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, spilled int, owner bool,
 ) (oldestMoving time.Time) {
-	v.mu.Lock()
-	current, plan, tryingSince := v.drain, v.order, v.tryingSince
-	v.mu.Unlock()
+	state := v.State()
+	current, plan, tryingSince := state.Drain, state.Order, state.TryingSince
 	if !plan.Keyed() {
 		return tryingSince // an earlier key may have left spilled records
 	}
@@ -65,9 +64,7 @@ func (v *delivery) describeSpillRoom(st *admin.SinkState) (fileBytes int64) {
 	if st.OrderKeys == nil {
 		return 0
 	}
-	v.mu.Lock()
-	current := v.drain
-	v.mu.Unlock()
+	current := v.State().Drain
 	room, limit := current.SpillRoom()
 	if room == 0 {
 		st.OrderKeys.SpillLimit = limit
@@ -84,10 +81,10 @@ func (v *delivery) describeSpillRoom(st *admin.SinkState) (fileBytes int64) {
 
 // keyChangeWarning returns a warning if a new order key lets records overtake those that wait now, or "".
 func (v *delivery) keyChangeWarning(from, to string) string {
-	waiting := v.account.Undelivered().ToSend()
+	waiting := v.Account.Undelivered().ToSend()
 	if from == "" || from == to || waiting == 0 {
 		return ""
 	}
 	return fmt.Sprintf("order_key of sink %s has changed from %q while records wait (%d). They follow the new setting, "+
-		"so records with the same old key can arrive out of order", v.name, from, waiting)
+		"so records with the same old key can arrive out of order", v.Name, from, waiting)
 }

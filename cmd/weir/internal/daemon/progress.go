@@ -10,7 +10,7 @@ import (
 // progressOf gathers the facts that decide the health of a sink, and sets state.LastAccepted.
 func (rp *reporter) progressOf(v *delivery, state *admin.SinkState, linger time.Duration, now time.Time,
 ) condition.Progress {
-	accepted := v.account.LastAccepted()
+	accepted := v.Account.LastAccepted()
 	state.LastAccepted = timeOrNil(accepted)
 	oldest := now.Add(-time.Duration(state.OldestAgeSeconds * float64(time.Second)))
 	stillCounts := func(failure time.Time) bool {
@@ -26,7 +26,7 @@ func (rp *reporter) progressOf(v *delivery, state *admin.SinkState, linger time.
 			}
 		}
 	}
-	p := condition.Progress{Linger: linger, TryingSince: v.tryingSince, FirstFailure: v.firstFailure}
+	p := condition.Progress{Linger: linger, TryingSince: v.State().TryingSince, FirstFailure: v.firstFailure}
 	v.mu.Unlock()
 
 	switch {

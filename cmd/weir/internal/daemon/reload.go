@@ -71,7 +71,7 @@ func (rl *reloader) Reload(ctx context.Context) (admin.ReloadResult, error) {
 	}
 }
 
-// reload performs a reload. If it returns errDrainLost, the daemon exits.
+// reload performs a reload. If it returns engine.ErrDrainLost, the daemon exits.
 func (rl *reloader) reload() (admin.ReloadResult, error) {
 	next, err := rl.reread()
 	if err != nil {
@@ -108,7 +108,7 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 	rl.tuner.tune(plan.Config)
 	if slices.ContainsFunc(plan.Changed, func(key string) bool { return strings.HasPrefix(key, "wab.") }) {
 		_ = rl.sinks.storeCursors() // so that the count is up to date; the log reports a failure
-		res.Deletes = rl.retainer.predictDeletion(&plan.Config, rl.storage.codec)
+		res.Deletes = rl.retainer.predictDeletion(rl.storage.data, &plan.Config, rl.storage.codec)
 		rl.retainer.logDeletion(res.Deletes)
 	}
 	rl.limits.applyLimits(&plan.Config)
@@ -150,7 +150,7 @@ func keepReloader(wrapped, inner sinks.Sink) sinks.Sink {
 
 // reloadSink refreshes the sink's credentials. Only the goroutine in Daemon.Run may call it.
 func (v *delivery) reloadSink() error {
-	if r, ok := v.sink.(refresher); ok {
+	if r, ok := v.State().Sink.(refresher); ok {
 		return r.Reload()
 	}
 	return nil

@@ -29,7 +29,7 @@ func requestSettings(cfg *config.Config, s *config.Sink) (r condition.RequestSet
 
 func (rp *reporter) requestTimes() (all []histogram.Times) {
 	for _, v := range rp.sinks.deliveries {
-		all = append(all, v.stats().Requests.Times)
+		all = append(all, v.Stats().Requests.Times)
 	}
 	return all
 }

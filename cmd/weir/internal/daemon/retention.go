@@ -8,8 +8,8 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // retainer decides how long delivered records are kept, and reports those that are lost.
@@ -22,8 +22,8 @@ type retainer struct {
 
 // keepRetainedRecords keeps a start with a forgotten --config from deleting the retained records. Call it before the
 // log is opened.
-func (rt *retainer) keepRetainedRecords(cfg *config.Config) {
-	if cfg.File != "" || !lastRunRetained(cfg.WAB.Dir) || cfg.IsSet("wab.retention") {
+func (rt *retainer) keepRetainedRecords(data vfs.FS, cfg *config.Config) {
+	if cfg.File != "" || !datadir.Retains(data) || cfg.IsSet("wab.retention") {
 		return
 	}
 	rt.assumedRetention = datadir.UnknownRetention
@@ -35,24 +35,9 @@ func (rt *retainer) retention(cfg *config.Config) time.Duration {
 	return max(cfg.WAB.Retention, rt.assumedRetention)
 }
 
-// lastRunRetained leaves it to the log to report a directory that cannot be read.
-func lastRunRetained(path string) bool {
-	dir, err := userdir.OpenPrivate(path)
-	if err != nil {
-		return false
-	}
-	defer dir.Close() // read only
-	return datadir.Retains(dir)
-}
-
 // predictDeletion describes the retained records that the limits of cfg delete. It returns "" if there are none.
-func (rt *retainer) predictDeletion(cfg *config.Config, codec *segment.Codec) string {
-	dir, err := userdir.OpenPrivate(cfg.WAB.Dir)
-	if err != nil {
-		return "" // the log reports it
-	}
-	defer dir.Close()                                                                           // read only
-	deletion, _ := inventory.RetentionLoss(dir, codec, &cfg.WAB, rt.retention(cfg), time.Now()) // the same
+func (rt *retainer) predictDeletion(data vfs.FS, cfg *config.Config, codec *segment.Codec) string {
+	deletion, _ := inventory.RetentionLoss(data, codec, &cfg.WAB, rt.retention(cfg), time.Now()) // the log reports it
 	if deletion.Records == 0 {
 		return ""
 	}
@@ -72,13 +57,8 @@ type retainedLoss struct {
 }
 
 // findRetentionGaps notices the retained segments that went while weir was stopped. Call it before the log is opened.
-func (rt *retainer) findRetentionGaps(cfg *config.Config) {
-	dir, err := userdir.OpenPrivate(cfg.WAB.Dir)
-	if err != nil {
-		return // the log reports it
-	}
-	defer dir.Close()                                                  // read only
-	rt.retainedLoss.gaps, _ = inventory.RetentionGaps(dir, time.Now()) // the same
+func (rt *retainer) findRetentionGaps(data vfs.FS, cfg *config.Config) {
+	rt.retainedLoss.gaps, _ = inventory.RetentionGaps(data, time.Now()) // the log reports it
 	if gaps := rt.retainedLoss.gapsWithin(rt.retention(cfg)); len(gaps) > 0 {
 		last := gaps[len(gaps)-1]
 		rt.unlimited.Warn("retained segments are missing, so no replay can send their records; unless they are in the "+

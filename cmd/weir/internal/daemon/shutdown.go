@@ -4,18 +4,19 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/weir-agent/weir/internal/engine"
 )
 
 // shutdown stops the parts in an order that loses nothing, and counts what is left.
 type shutdown struct {
 	loggers
-	settings  *settings
-	storage   *storage
-	sinks     *sinkSet
-	inputs    *inputs
-	reclaimer *reclaimer
-	reporter  *reporter
-	outside   *outside
+	settings *settings
+	storage  *storage
+	sinks    *sinkSet
+	inputs   *inputs
+	reporter *reporter
+	outside  *outside
 }
 
 // run takes the error that has ended serving, and when ctx was canceled. Either may be nil.
@@ -29,7 +30,7 @@ func (sd *shutdown) run(ctx context.Context, err error, canceledAt *time.Time, c
 	}
 	exit := begun.Add(timeout)
 	wait := sd.settings.config().DeliverBeforeExit
-	delivers := wait > 0 && !errors.Is(err, errDrainLost)
+	delivers := wait > 0 && !errors.Is(err, engine.ErrDrainLost)
 	countsRest := sd.settings.config().FailIfUndelivered
 	if delivers || countsRest {
 		sd.inputs.sources.FinishFiles()
@@ -46,7 +47,7 @@ func (sd *shutdown) run(ctx context.Context, err error, canceledAt *time.Time, c
 	chores.stop()
 	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), exit)
 	defer cancel()
-	left, failed := sd.stop(limit)
+	left, failed := sd.stop(limit, chores.drained)
 	err = errors.Join(err, failed)
 	select { // a read may hang
 	case <-chores.done:
@@ -57,20 +58,14 @@ func (sd *shutdown) run(ctx context.Context, err error, canceledAt *time.Time, c
 
 // stop shuts down the other components, and counts what is not delivered. Intake has stopped, so the
 // cursor and the log no longer change when they are closed.
-func (sd *shutdown) stop(limit context.Context) (left remains, err error) {
-	for _, v := range sd.sinks.deliveries {
-		v.cancel()
-	}
-	for _, v := range sd.sinks.deliveries {
-		select {
-		case e := <-v.ended:
-			err = errors.Join(err, e)
-		case <-limit.Done():
-			v.log.Warn("a delivery did not finish in time; it will be retried at the next start")
-		}
+func (sd *shutdown) stop(limit context.Context, drained <-chan error) (left remains, err error) {
+	select {
+	case err = <-drained:
+	case <-limit.Done():
+		sd.log.Warn("a delivery did not finish in time; it will be retried at the next start")
 	}
 	// The quarantine comes first, because its records move to the dead letters.
-	quarantined := sd.reclaimer.quarantined.unreadable(limit, sd.storage.data)
+	quarantined := sd.storage.quarantined.unreadable(limit, sd.storage.data)
 	left = sd.remaining()
 	left.UnreadableSegments = quarantined
 	err = errors.Join(err, sd.outside.admin.Shutdown(limit))
@@ -104,26 +99,14 @@ func (sd *shutdown) release() error {
 		}
 	}
 	errs = append(errs, sd.inputs.sources.Close())
-	for _, v := range sd.sinks.deliveries {
-		errs = append(errs, v.closeLetters())
-	}
-	if sd.sinks.consumers != nil {
-		errs = append(errs, sd.sinks.consumers.Close())
-	}
-	if sd.storage.wab != nil {
-		errs = append(errs, sd.storage.wab.Close())
-	}
-	for _, v := range sd.sinks.deliveries {
-		errs = append(errs, v.closeSink())
-	}
-	for _, store := range sd.sinks.removed {
-		errs = append(errs, store.Close())
+	if sd.storage.engine != nil {
+		errs = append(errs, sd.storage.engine.Close())
 	}
 	if sd.reporter.trend.history != nil {
 		errs = append(errs, sd.reporter.trend.history.Close())
 	}
-	for _, dir := range sd.storage.dirs {
-		errs = append(errs, dir.Close())
+	if sd.storage.data != nil {
+		errs = append(errs, sd.storage.data.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -13,18 +11,15 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/drain/fanout"
-	"github.com/weir-agent/weir/internal/engine/observe"
+	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// sinkSet has the deliveries, and moves dead letters between them. Its fields are fixed once the daemon has opened.
+// sinkSet has the deliveries, and applies the configuration to them. Its fields are fixed once the daemon has opened.
 type sinkSet struct {
 	loggers
 	settings *settings
@@ -32,61 +27,43 @@ type sinkSet struct {
 
 	started    time.Time
 	downstream *intake.Downstream
-	consumers  *fanout.Group       // the cursors other than the log's own
 	deliveries []*delivery         // one per sink, in configuration order
 	removed    []admin.LetterStore // of the sinks that are no longer configured
 	holds      map[string]string   // why a sink delivers nothing, by its name
-	handedOver chan string         // receives a removed sink whose heirs need no longer be held
-	lost       <-chan error        // receives the error of a drain that exits unexpectedly
 }
 
-// openDeliveries opens the sinks.
-func (set *sinkSet) openDeliveries(plan *inventory.Plan, former cursors) error {
-	cfg := plan.Config
+// list describes the sinks to the engine, which opens them in this order.
+func (set *sinkSet) list(cfg config.Config) (all []engine.Sink) {
 	set.holds = set.findHolds(&cfg)
-	replacesFormerSinks := !plan.UsesCursor(config.LogCursor) || len(set.holds) == 0
-	if replacesFormerSinks {
-		set.openConsumers(plan)
-	}
-	reports, _ := quarantine.List(set.storage.data) // the log has just read them
-	set.storage.damage.Recall(reports)
-	lost := make(chan error, 1)
 	for _, s := range cfg.AllSinks() {
-		v := &delivery{
-			name: s.Name, sources: cfg.SourcesFor(s, set.storage.routes), log: set.log, ended: make(chan error, 1), lost: lost,
-			overLimit: make(chan struct{}, 1), downstream: set.downstream,
+		described := engine.Sink{
+			Name: s.Name, Cursor: cfg.CursorName(s), Sources: cfg.SourcesFor(s, set.storage.routes),
+			Held: set.holds[s.Name] != "",
 		}
-		outageLog := set.unlimited
 		if cfg.LabelsSinks() {
-			v.log, outageLog = set.log.With("sink", s.Name), outageLog.With("sink", s.Name)
+			described.Labels = []any{"sink", s.Name}
 		}
-		v.outages = observe.NewOutages(outageLog, v.lastError)
-		set.deliveries = append(set.deliveries, v)
-		var err error
-		if v.dead, err = set.storage.openDeadLetters(cfg, filepath.Join(cfg.WAB.Dir, s.DeadLetterDir())); err != nil {
-			return err
+		described.Open = func(d *engine.Delivery) (sinks.Sink, drain.Options, error) {
+			v := &delivery{Delivery: d, overLimit: make(chan struct{}, 1)}
+			set.deliveries = append(set.deliveries, v)
+			sink, err := set.openSink(s, v)
+			return sink, set.drainOptions(cfg, s, v), err
 		}
-		set.openAccount(v, cfg.CursorName(s), former)
-		sink, err := set.openSink(s, v)
-		if err != nil {
-			return err
-		}
-		if err := v.open(sink, set.drainOptions(cfg, s, v)); err != nil {
-			return err
-		}
-		if set.holds[s.Name] != "" {
-			v.pause(true)
-		}
+		all = append(all, described)
 	}
-	set.rememberSink(&cfg)
-	set.logHints(&cfg)
-	set.lost = lost
-	set.storage.damage.Started()
-	if replacesFormerSinks {
-		set.closeFormerAccounts(plan, former)
+	return all
+}
+
+// opened completes the set once the engine is open.
+func (set *sinkSet) opened(cfg *config.Config) {
+	for _, v := range set.deliveries {
+		set.downstream.SetOrder(v.Name, v.State().Order)
 	}
-	set.rerouteLetters()
-	return set.openRemoved(cfg)
+	for _, q := range set.storage.engine.Removed {
+		set.removed = append(set.removed, admin.LetterStore{Sink: q.Name, Store: q.Letters, Removed: true})
+	}
+	set.rememberSink(cfg)
+	set.logHints(cfg)
 }
 
 // openSink returns a sink that takes records as the log stores them.
@@ -101,7 +78,7 @@ func (set *sinkSet) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 	able := sinks.AbilitiesOf(sink)
 	set.downstream.Add(able, set.storage.wab.Instance())
 	if able.LogTo != nil {
-		able.LogTo(v.log)
+		able.LogTo(v.Log)
 	}
 	if able.Backlog != nil {
 		able.Backlog(0) // an edge connects at its first report; the next status has the figure
@@ -110,34 +87,17 @@ func (set *sinkSet) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 	return keepReloader(wrapped, sink), nil
 }
 
-// openConsumers opens the named cursors, and warns about sinks that were removed.
-func (set *sinkSet) openConsumers(plan *inventory.Plan) {
-	set.consumers = fanout.Open(fanout.Options{
-		FS: set.storage.data, Log: set.storage.wab, Names: slices.Sorted(maps.Keys(plan.Sources)), Sources: plan.Sources,
-		Failed: func(name string, shard int, err error) {
-			set.log.Warn("cannot read or store a sink's cursor; more records may be redelivered after a restart",
-				"sink", name, "shard", shard, "error", err)
-		},
-	})
-	for _, r := range set.consumers.Removed() {
-		set.unlimited.Warn("a sink was removed from the configuration; its backlog goes to the sinks that take its "+
-			"sources", "sink", r.Name, "records", r.Records)
-	}
-}
-
 func (set *sinkSet) drainOptions(cfg config.Config, s *config.Sink, v *delivery) drain.Options {
 	o := cfg.DrainOf(s)
 	if o.Linger == 0 {
 		o.Linger = -1 // no linger; to the drain, zero means the default
 	}
-	o.SourceSet = v.sources
 	o.SpillBusyKeys = spillBusyKeys
 	o.RoomToSpill = func(kind deadletter.Kind) (int64, string) { return set.roomToSpill(v, kind) }
 	o.NearLimit = func() string { return set.nearLimit(v) }
 	o.FirstStored = set.storage.records.FirstStored()
 	o.OpenRecord = set.storage.records.ForFields()
 	o.Started, o.RetryAfterMax, o.StopTimeout = set.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
-	o.Observer = observe.Drain(v.log, v.outages, v.account)
 	return o
 }
 
@@ -175,10 +135,10 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 	for i, s := range cfg.AllSinks() {
 		v := set.deliveries[i]
 		if fresh[i] == nil && !all && !begins(cfg.SinkKeyPrefix(i)+"drain.") {
-			v.drain.RetryNow() // the repair may be outside the configuration, such as in a password file
+			v.State().Drain.RetryNow() // the repair may be outside the configuration, such as in a password file
 			continue
 		}
-		if err := v.restart(fresh[i], set.drainOptions(cfg, s, v)); err != nil {
+		if err := v.Restart(fresh[i], new(set.drainOptions(cfg, s, v))); err != nil {
 			for _, f := range fresh[i+1:] {
 				if f != nil {
 					err = errors.Join(err, f.Close())
@@ -186,6 +146,7 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 			}
 			return err
 		}
+		set.downstream.SetOrder(v.Name, v.State().Order)
 	}
 	return nil
 }
@@ -195,8 +156,8 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 func (set *sinkSet) pause(sink string, yes bool) bool {
 	found := false
 	for _, v := range set.deliveries {
-		if sink == "" || sink == v.name {
-			v.pause(yes || set.holds[v.name] != "")
+		if sink == "" || sink == v.Name {
+			v.Pause(yes)
 			found = true
 		}
 	}
@@ -208,7 +169,7 @@ func (set *sinkSet) letters() []admin.LetterStore {
 	all := slices.Clone(set.removed)
 	for _, v := range set.deliveries {
 		dropping := func(letters []record.Coordinate) error { return v.dropping(set.settings.config().WAB.Dir, letters) }
-		all = append(all, admin.LetterStore{Sink: v.name, Store: v.dead, Dropping: dropping})
+		all = append(all, admin.LetterStore{Sink: v.Name, Store: v.Letters, Dropping: dropping})
 	}
 	return all
 }
@@ -216,9 +177,7 @@ func (set *sinkSet) letters() []admin.LetterStore {
 // endLinger implements admin.Options.EndLinger.
 func (set *sinkSet) endLinger() {
 	for _, v := range set.deliveries {
-		v.mu.Lock()
-		v.drain.EndLinger()
-		v.mu.Unlock()
+		v.State().Drain.EndLinger()
 	}
 }
 
@@ -229,12 +188,10 @@ func (set *sinkSet) setAside(ctx context.Context, sink, prefix string) (ids []st
 		return nil, fmt.Errorf("give at least %d digits of the id that weir status names", minIDDigits)
 	}
 	for _, v := range set.deliveries {
-		v.mu.Lock()
-		current := v.drain
-		v.mu.Unlock()
+		current := v.State().Drain
 		for _, s := range current.Stats().Shards {
 			id := s.Blocking.ID
-			isOtherSink := sink != "" && sink != v.name
+			isOtherSink := sink != "" && sink != v.Name
 			matches := id != (record.ID{}) && strings.HasPrefix(id.String(), "sha256:"+prefix)
 			if isOtherSink || !matches {
 				continue
@@ -242,7 +199,7 @@ func (set *sinkSet) setAside(ctx context.Context, sink, prefix string) (ids []st
 			if err := current.SetAside(ctx, id); err != nil {
 				return ids, err
 			}
-			v.log.Warn("an operator set a record aside", "shard", s.Shard, "id", id.String())
+			v.Log.Warn("an operator set a record aside", "shard", s.Shard, "id", id.String())
 			ids = append(ids, id.String())
 		}
 	}
@@ -255,8 +212,8 @@ func (set *sinkSet) setAside(ctx context.Context, sink, prefix string) (ids []st
 // discard implements admin.Options.Discard.
 func (set *sinkSet) discard(ctx context.Context, sink string) (uint64, error) {
 	for _, v := range set.deliveries {
-		if v.name == sink {
-			n, err := v.discard(context.WithoutCancel(ctx), tally.Discarded, 0)
+		if v.Name == sink {
+			n, err := v.Discard(context.WithoutCancel(ctx), tally.Discarded, 0)
 			set.unlimited.Warn("an operator discarded a sink's backlog", "sink", sink, "records", n)
 			return n, err
 		}

@@ -27,7 +27,7 @@ type inputs struct {
 func (ins *inputs) openSources(cfg config.Config, accepts func() bool) error {
 	env := intake.Environment{
 		Log: ins.storage.wab, Data: ins.storage.data, Logger: ins.log, Unlimited: ins.unlimited, Socket: cfg.Socket.Path,
-		FileLost: func() { ins.sinks.deliveries[0].account.Count(tally.Files, 1) },
+		FileLost: func() { ins.sinks.deliveries[0].Account.Count(tally.Files, 1) },
 		Accepts:  accepts,
 	}
 	for _, sink := range cfg.AllSinks() {

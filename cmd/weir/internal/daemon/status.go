@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -35,14 +34,13 @@ const mapSegments = 400
 // reporter collects the status from the other parts, and keeps what it needs to see trends.
 type reporter struct {
 	loggers
-	settings  *settings
-	retainer  *retainer
-	storage   *storage
-	sinks     *sinkSet
-	inputs    *inputs
-	keyStore  *keyStore
-	reclaimer *reclaimer
-	reloader  *reloader
+	settings *settings
+	retainer *retainer
+	storage  *storage
+	sinks    *sinkSet
+	inputs   *inputs
+	keyStore *keyStore
+	reloader *reloader
 
 	version, commit string
 	unreadConfig    string
@@ -82,8 +80,8 @@ func (rp *reporter) Status(owner bool) admin.Status {
 	for _, s := range rp.storage.wab.Shards() {
 		logs = append(logs, s.Stats())
 	}
-	reread := rp.reclaimer.quarantined.reread.Load()
-	quarantined := rp.reclaimer.quarantined.get(rp.storage.data)
+	reread := rp.storage.engine.HasReclaimed()
+	quarantined := rp.storage.quarantined.get(rp.storage.data)
 	st.Quarantine = quarantined.Quarantine
 	st.Quarantine.Rereading = !reread && quarantined.Unreadable > 0
 	st.MissingKeys = rp.keyStore.missingKeys()
@@ -94,7 +92,7 @@ func (rp *reporter) Status(owner bool) admin.Status {
 	}
 	var undelivered []account.Undelivered
 	for i, s := range cfg.AllSinks() {
-		left := rp.sinks.deliveries[i].account.Undelivered()
+		left := rp.sinks.deliveries[i].Account.Undelivered()
 		undelivered = append(undelivered, left)
 		state := rp.sinks.deliveries[i].status(left, cfg.DrainOf(s).Linger, owner)
 		state.Type = s.Type
@@ -171,22 +169,22 @@ func redactErrors(st *drain.Stats) {
 // status returns the delivery's progress. The caller fills in the description of the sink.
 func (v *delivery) status(left account.Undelivered, linger time.Duration, owner bool) admin.SinkState {
 	var logs []wab.Stats
-	for _, s := range v.shards {
+	for _, s := range v.Account.Shards() {
 		logs = append(logs, s.Stats())
 	}
-	drained := v.stats()
+	drained := v.Stats()
 	if !owner {
 		redactErrors(&drained)
 	}
-	st := admin.SinkState{Name: v.name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued, false)}
+	st := admin.SinkState{Name: v.Name, Paused: drained.Paused, Requeued: drainStatus(drained.Requeued, false)}
 	st.Requests = requestsStatus(drained.Requests)
 	describeFresh(&st, drained.Shards)
 	oldestSpilled := v.describeKeys(&st, drained, int(left.Letters(deadletter.Spilled)), owner)
 	v.mu.Lock()
 	st.LastSkip = timeOrNil(v.skippedAt)
-	keyed := v.order.Keyed()
-	foundSpilled := slices.Clone(v.foundSpilled)
 	v.mu.Unlock()
+	keyed := v.State().Order.Keyed()
+	foundSpilled := v.State().FoundSpilled
 	for i, w := range logs {
 		dr, backlog := drained.Shards[i], left.Backlog(i)
 		if backlog.Spilled > 0 {
@@ -249,8 +247,6 @@ type quarantineCache struct {
 	mu    sync.Mutex
 	files uint64 // their fingerprint
 	held  quarantineState
-
-	reread atomic.Bool // the first attempt to deliver its records has ended
 }
 
 // unreadable counts the segments with undelivered records. It returns 0 if the disk hangs until ctx is done.
@@ -410,7 +406,7 @@ func (ins *inputs) answerTimes() histogram.Times { return ins.ingest.Stats().Ans
 func (rp *reporter) deliveryTimes() [][]metrics.DeliveryTimes {
 	all := make([][]metrics.DeliveryTimes, len(rp.sinks.deliveries))
 	for i, v := range rp.sinks.deliveries {
-		for _, s := range v.stats().Shards {
+		for _, s := range v.Stats().Shards {
 			all[i] = append(all[i], metrics.DeliveryTimes{
 				All: s.Latency, NewRecords: s.NewRecordDelay.Times, UnqueuedKeys: s.UnqueuedKeyDelay.Times,
 			})

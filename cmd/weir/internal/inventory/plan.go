@@ -1,8 +1,6 @@
 package inventory
 
 import (
-	"slices"
-
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab/record"
@@ -65,9 +63,4 @@ func NewPlan(data vfs.FS, codec *segment.Codec, running *Running, next config.Co
 		}
 	}
 	return p, nil
-}
-
-// UsesCursor reports whether a sink will deliver from the cursor with that name.
-func (p *Plan) UsesCursor(name string) bool {
-	return slices.ContainsFunc(p.Config.AllSinks(), func(s *config.Sink) bool { return p.Config.CursorName(s) == name })
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Each chunk of letters is synced at its heirs before it leaves its store, so a crash only repeats a chunk.
+// Each chunk of letters is synced at its successors before it leaves its store, so a crash only repeats a chunk.
 
-// handOverRecords and handOverBytes limit a chunk.
+// migrateRecords and migrateBytes limit a chunk.
 const (
-	handOverRecords = 4000
-	handOverBytes   = 4 << 20
+	migrateRecords = 4000
+	migrateBytes   = 4 << 20
 )
 
-// HandOver moves the letters of a store whose sink takes only the sources for which keeps is true, and returns their
-// number. It stops at the first failure, so the heirs never get a letter without the earlier ones. Only damage is
-// passed over, which the store itself reports. The heirs must come from Account.Heir.
-func HandOver(ctx context.Context, from *deadletter.Store, keeps func(record.Source) bool, heirs []*Heir,
+// Migrate moves the letters of a store whose sink takes only the sources for which keeps is true, and returns their
+// number. It stops at the first failure, so the successors never get a letter without the earlier ones. Only damage is
+// passed over, which the store itself reports. The successors must come from Account.Successor.
+func Migrate(ctx context.Context, from *deadletter.Store, keeps func(record.Source) bool, successors []*Successor,
 ) (moved int, err error) {
 	var chunk []Transfer
 	bytes := 0
-	for t, err := range Transfers(ToHandOver(from, heirs), keeps, heirs) {
+	for t, err := range Transfers(ToMigrate(from, successors), keeps, successors) {
 		if err != nil && !IsDamage(err) {
 			return moved, err
 		}
@@ -34,17 +34,17 @@ func HandOver(ctx context.Context, from *deadletter.Store, keeps func(record.Sou
 		}
 		chunk = append(chunk, t)
 		bytes += len(t.Letter.Payload)
-		if len(chunk) < handOverRecords && bytes < handOverBytes {
+		if len(chunk) < migrateRecords && bytes < migrateBytes {
 			continue
 		}
-		if err := moveChunk(ctx, from, chunk, heirs); err != nil {
+		if err := moveChunk(ctx, from, chunk, successors); err != nil {
 			return moved, err
 		}
 		moved += len(chunk)
 		chunk = nil
 		bytes = 0
 	}
-	if err := moveChunk(ctx, from, chunk, heirs); err != nil {
+	if err := moveChunk(ctx, from, chunk, successors); err != nil {
 		return moved, err
 	}
 	return moved + len(chunk), nil
@@ -56,32 +56,32 @@ func IsDamage(err error) bool {
 	return corrupt
 }
 
-func moveChunk(ctx context.Context, from *deadletter.Store, chunk []Transfer, heirs []*Heir) error {
+func moveChunk(ctx context.Context, from *deadletter.Store, chunk []Transfer, successors []*Successor) error {
 	if len(chunk) == 0 {
 		return nil
 	}
-	byHeir := make([][]deadletter.Letter, len(heirs))
+	bySuccessor := make([][]deadletter.Letter, len(successors))
 	var ids []record.ID
 	var leaving []record.Coordinate
 	for _, t := range chunk {
 		ids = append(ids, t.Letter.ID)
 		leaving = append(leaving, t.Letter.Coordinate)
-		for _, heir := range t.To {
-			byHeir[heir] = append(byHeir[heir], t.Letter)
+		for _, successor := range t.To {
+			bySuccessor[successor] = append(bySuccessor[successor], t.Letter)
 		}
 	}
-	for i, h := range heirs {
-		if err := h.inherit(ctx, byHeir[i]); err != nil {
+	for i, h := range successors {
+		if err := h.inherit(ctx, bySuccessor[i]); err != nil {
 			return err
 		}
 	}
 	// Some letters now have their only copy in the log. No stored cursor may still call that copy finished.
 	if slices.ContainsFunc(chunk, func(t Transfer) bool { return len(t.To) == 0 }) {
-		if err := storeAllCursors(heirs); err != nil {
+		if err := storeAllCursors(successors); err != nil {
 			return err
 		}
 	}
-	for _, h := range heirs {
+	for _, h := range successors {
 		if h.account.opts.Letters == from {
 			h.account.Leaving(tally.Moved, leaving)
 		}
@@ -89,19 +89,19 @@ func moveChunk(ctx context.Context, from *deadletter.Store, chunk []Transfer, he
 	return from.Delivered(ctx, ids...)
 }
 
-// storeAllCursors returns once the cursors of the heirs and of the log are on stable storage.
-func storeAllCursors(heirs []*Heir) (err error) {
-	for _, h := range heirs {
+// storeAllCursors returns once the cursors of the successors and of the log are on stable storage.
+func storeAllCursors(successors []*Successor) (err error) {
+	for _, h := range successors {
 		err = errors.Join(err, h.account.Store())
 	}
-	for _, s := range heirs[0].account.opts.Log.Shards() {
+	for _, s := range successors[0].account.opts.Log.Shards() {
 		err = errors.Join(err, s.StoreCursor())
 	}
 	return err
 }
 
-// inherit durably adds letters to the heir's store, whatever its limit. They take no more space than they did before.
-func (h *Heir) inherit(ctx context.Context, letters []deadletter.Letter) error {
+// inherit durably adds letters to the successor's store, whatever its limit. They take no more space than before.
+func (h *Successor) inherit(ctx context.Context, letters []deadletter.Letter) error {
 	if len(letters) == 0 {
 		return nil
 	}

@@ -9,11 +9,12 @@ import (
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// census is how many records wait for a sink that takes only some. Only a record itself says which source it is
+// backlogScan is how many records wait for a sink that takes only some. Only a record itself says which source it is
 // from. So the backlog is read once, and then the count follows what is written and finished.
-type census struct {
+type backlogScan struct {
 	valid    bool
 	version  int    // rises whenever a count becomes wrong
 	finished uint64 // records since the start
@@ -21,7 +22,7 @@ type census struct {
 	base int64
 }
 
-func (c *census) outdate() {
+func (c *backlogScan) outdate() {
 	c.valid = false
 	c.version++
 }
@@ -45,26 +46,26 @@ func (s *Shard) waitingLocked() (n int64, exact bool) {
 	if all == 0 || s.takesAll() {
 		return all, true
 	}
-	if !s.census.valid {
+	if !s.scanned.valid {
 		return all, false
 	}
-	own := s.census.base + int64(written) - int64(s.census.finished)
+	own := s.scanned.base + int64(written) - int64(s.scanned.finished)
 	return min(max(own, 0), all), true
 }
 
-// TakeCensus reads the backlog wherever it is not known how much of it is for the sink. After an error, call it
+// ScanBacklog reads the backlog wherever it is not known how much of it is for the sink. After an error, call it
 // again later.
-func (a *Account) TakeCensus(ctx context.Context) (err error) {
+func (a *Account) ScanBacklog(ctx context.Context) (err error) {
 	for _, s := range a.shards {
-		err = errors.Join(err, s.takeCensus(ctx))
+		err = errors.Join(err, s.scanBacklog(ctx))
 	}
 	return err
 }
 
-func (s *Shard) takeCensus(ctx context.Context) error {
+func (s *Shard) scanBacklog(ctx context.Context) error {
 	mu := &s.account.mu
 	mu.Lock()
-	before := s.census
+	before := s.scanned
 	if before.valid || s.takesAll() {
 		mu.Unlock()
 		return nil
@@ -77,20 +78,20 @@ func (s *Shard) takeCensus(ctx context.Context) error {
 	})
 	mu.Lock()
 	defer mu.Unlock()
-	if err == nil && s.census.version == before.version {
-		s.census.base = int64(backlog.Count()-others) - int64(written) + int64(before.finished)
-		s.census.valid = true
+	if err == nil && s.scanned.version == before.version {
+		s.scanned.base = int64(backlog.Count()-others) - int64(written) + int64(before.finished)
+		s.scanned.valid = true
 	}
 	return err
 }
 
-// CountInLog reads the backlog in the log, and counts the records whose source matches. The drain must not be running.
-func (a *Account) CountInLog(ctx context.Context, match func(record.Source) bool) (n uint64, err error) {
-	a.mu.Lock()
-	backlogs := a.backlogsLocked()
-	a.mu.Unlock()
-	for s, backlog := range backlogs {
-		found, failed := s.scan(ctx, backlog, func(source record.Source, _ wab.Position) bool { return match(source) })
+// CountInLog reads the backlog of a log that no drain runs on, and counts the records whose source matches.
+func CountInLog(data vfs.FS, log *wab.Log, match func(record.Source) bool) (n uint64, err error) {
+	matches := func(source record.Source, _ wab.Position) bool { return match(source) }
+	for number, shard := range log.Shards() {
+		s := &Shard{sinkCursor: shard, account: &Account{opts: Options{Data: data}}, number: number, log: shard}
+		backlog, _ := s.backlogLocked()
+		found, failed := s.scan(context.Background(), backlog, matches)
 		n += found
 		err = errors.Join(err, failed)
 	}

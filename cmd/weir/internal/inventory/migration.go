@@ -12,8 +12,8 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Handover is what a start does to the dead-letter queue of a sink that is removed, or that loses a source.
-type Handover struct {
+// Migration is what a start does to the dead-letter queue of a sink that is removed, or that loses a source.
+type Migration struct {
 	Sink    string
 	Removed bool
 	// Spilled, Parked and Dead count the letters that leave the queue. Parked includes the requeued ones.
@@ -24,17 +24,17 @@ type Handover struct {
 	Gains map[string]int64
 }
 
-// Handovers predicts them for a start with a plan. After an error, the result has the letters that could be read.
-func Handovers(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Handover, err error) {
+// Migrations predicts them for a start with a plan. After an error, the result has the letters that could be read.
+func Migrations(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Migration, err error) {
 	cfg := &plan.Config
 	sinks := cfg.AllSinks()
 	former, unread := datadir.Cursors(data)
 	inLog, unlisted := notPassed(data)
-	var heirs []*account.Heir
+	var successors []*account.Successor
 	kept := map[string]record.SourceSet{}
 	for _, s := range sinks {
 		kept[s.Name] = cfg.SourcesFor(s, plan.Numbers)
-		heirs = append(heirs, account.NewHeir(kept[s.Name], cfg.DrainOf(s), former[cfg.CursorName(s)], inLog))
+		successors = append(successors, account.NewSuccessor(kept[s.Name], cfg.DrainOf(s), former[cfg.CursorName(s)], inLog))
 	}
 	names, err := datadir.Queues(data)
 	for _, name := range names {
@@ -47,14 +47,14 @@ func Handovers(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Handover, e
 			err = errors.Join(err, failed)
 			continue
 		}
-		h := Handover{Sink: name, Removed: !isConfigured, Gains: map[string]int64{}}
+		h := Migration{Sink: name, Removed: !isConfigured, Gains: map[string]int64{}}
 		keeps := func(source record.Source) bool { return isConfigured && sources.Has(source) }
-		for t, damage := range account.Transfers(queue.All(), keeps, heirs) {
+		for t, damage := range account.Transfers(queue.All(), keeps, successors) {
 			if damage != nil {
 				failed = damage
 				continue
 			}
-			h.count(&t, func(heir int) string { return sinks[heir].Name })
+			h.count(&t, func(successor int) string { return sinks[successor].Name })
 		}
 		queue.Close()
 		if h.Spilled+h.Parked+h.Dead+h.Staying > 0 {
@@ -68,7 +68,7 @@ func Handovers(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Handover, e
 	return all, err
 }
 
-func (h *Handover) count(t *account.Transfer, nameOf func(heir int) string) {
+func (h *Migration) count(t *account.Transfer, nameOf func(successor int) string) {
 	if t.Stays {
 		h.Staying++
 		return
@@ -80,8 +80,8 @@ func (h *Handover) count(t *account.Transfer, nameOf func(heir int) string) {
 		h.Parked++
 	case deadletter.Spilled:
 		h.Spilled++
-		for _, heir := range t.To {
-			h.Gains[nameOf(heir)]++
+		for _, successor := range t.To {
+			h.Gains[nameOf(successor)]++
 		}
 	}
 }

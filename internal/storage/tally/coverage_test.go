@@ -37,7 +37,7 @@ func TestATallyCoversEachSourceSinceTheSinkGainedIt(t *testing.T) {
 	}
 }
 
-func TestTooManyTenuresShortenTheOldestOnly(t *testing.T) {
+func TestTooManyCoveragesShortenTheOldestOnly(t *testing.T) {
 	const changes = 30
 	tally := Tally{From: at(0)}
 	taken := []record.Source{0}
@@ -46,13 +46,13 @@ func TestTooManyTenuresShortenTheOldestOnly(t *testing.T) {
 		taken = append(taken, n+1)
 		tally.Reroute(former, record.SetOf(taken...), at(uint64(n+1)))
 	}
-	if len(tally.Tenures) != maxTenures {
-		t.Errorf("%d tenures", len(tally.Tenures))
+	if len(tally.Coverages) != maxCoverages {
+		t.Errorf("%d coverages", len(tally.Coverages))
 	}
 	for _, source := range taken[1:] {
-		since := max(uint64(source), changes-maxTenures)
+		since := max(uint64(source), changes-maxCoverages)
 		if tally.Covers(source, at(since-1)) || !tally.Covers(source, at(since)) {
-			t.Errorf("source %d is not covered from %d: %+v", source, since, tally.Tenures)
+			t.Errorf("source %d is not covered from %d: %+v", source, since, tally.Coverages)
 		}
 	}
 }
@@ -68,12 +68,12 @@ func TestAChangeOfSourcesDoesNotEndADoubt(t *testing.T) {
 }
 
 // Version 1.5.0 reads the start of a note, and stores only that.
-func TestTenuresOnlyExtendANote(t *testing.T) {
+func TestCoveragesOnlyExtendANote(t *testing.T) {
 	var tally Tally
 	want := append(tally.Note().Data, 1, 6, 0, 0, 0, 7, 8)
-	tally.Tenures = []Tenure{{Sources: [4]uint64{6}}}
-	tally.Tenures[0].From.Segment = 7
-	tally.Tenures[0].From.Index = 8
+	tally.Coverages = []Coverage{{Sources: [4]uint64{6}}}
+	tally.Coverages[0].From.Segment = 7
+	tally.Coverages[0].From.Index = 8
 	if got := tally.Note().Data; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

@@ -1,0 +1,226 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/internal/engine/observe"
+	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/sinks"
+)
+
+// ErrDrainLost means that a drain has stopped, and cannot be restarted.
+var ErrDrainLost = errors.New("delivery stopped")
+
+// Delivery runs the drain for one sink. The drain and the sink can be replaced while producers keep pushing: the old
+// drain stops cleanly, and the new one resumes from its cursor. It is safe for concurrent use.
+type Delivery struct {
+	Queue
+	Account *account.Account
+	Log     *slog.Logger
+
+	spec     Sink
+	outages  *observe.Outages
+	restarts chan restart
+	stopped  chan struct{} // closed when run returns
+
+	mu     sync.Mutex // never held during I/O
+	state  State
+	paused bool              // by the caller
+	before drain.Stats       // totals of the drains that were replaced
+	holds  map[string]string // why the drain is held, by the sink whose records it awaits
+}
+
+// State has the parts of a Delivery that change.
+type State struct {
+	Drain       *drain.Drain
+	Sink        sinks.Sink
+	Order       *order.Plan
+	TryingSince time.Time // since Run or the last pause; a restart does not end an outage
+	// FoundSpilled has, by shard, the spilled records that were there at the start or came from another sink.
+	FoundSpilled []uint64
+
+	options drain.Options
+	running context.Context // done once Drain is told to stop
+	stop    context.CancelFunc
+}
+
+// restart has the arguments and the result of Restart.
+type restart struct {
+	sink    sinks.Sink
+	options *drain.Options
+	result  chan error
+}
+
+// drainShard gives a drain what its exported options have no field for.
+type drainShard struct {
+	*account.Shard
+	spec *Sink
+}
+
+func (s drainShard) OnQueueFailure() func(error) { return s.spec.QueueFailed }
+
+func (d *Delivery) open(unlimited *slog.Logger) error {
+	d.outages = observe.NewOutages(unlimited, func(shard int) string { return observe.LastError(d.Stats(), shard) })
+	d.restarts = make(chan restart)
+	d.stopped = make(chan struct{})
+	d.holds = map[string]string{}
+	left := d.Account.Undelivered()
+	for shard := range d.Account.Shards() {
+		d.state.FoundSpilled = append(d.state.FoundSpilled, uint64(left.Backlog(shard).Spilled))
+	}
+	sink, o, err := d.spec.Open(d)
+	if err != nil {
+		return err
+	}
+	return d.replace(sink, o)
+}
+
+// replace makes a new drain, while none runs. It owns fresh, which is nil to keep the sink.
+func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
+	var shards []drainShard
+	for _, s := range d.Account.Shards() {
+		shards = append(shards, drainShard{s, &d.spec})
+	}
+	o.SourceSet = d.spec.Sources
+	o.Observer = observe.Drain(d.Log, d.outages, d.Account)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if fresh != nil {
+		d.state.Sink = fresh
+	}
+	next, err := drain.New(shards, d.state.Sink, d.Letters, o)
+	if err != nil {
+		return err
+	}
+	if d.isPausedLocked() {
+		next.Pause()
+	}
+	if d.state.Drain != nil {
+		d.before = total(d.before, d.state.Drain.Stats())
+	}
+	d.state.Drain = next
+	d.state.options = o
+	d.state.running, d.state.stop = context.WithCancel(context.Background())
+	d.state.Order = order.NewPlan(sinks.AbilitiesOf(d.state.Sink), order.Settings{
+		OrderKey: o.OrderKey, NeverOvertake: o.NeverOvertake, MaxInFlight: o.MaxInFlight,
+	})
+	return nil
+}
+
+// run runs one drain after another, until ctx is done.
+func (d *Delivery) run(ctx context.Context) error {
+	defer close(d.stopped)
+	d.changePause(func() { d.state.TryingSince = time.Now() })
+	for {
+		current := d.State()
+		ended := make(chan error, 1)
+		running, stop := context.WithCancel(context.WithoutCancel(ctx)) // for its values
+		context.AfterFunc(current.running, stop)
+		go func() { ended <- current.Drain.Run(running) }()
+		select {
+		case err := <-ended:
+			return errors.Join(ErrDrainLost, err)
+		case <-ctx.Done():
+			current.stop()
+			return <-ended
+		case r := <-d.restarts:
+			current.stop()
+			err := <-ended
+			err = errors.Join(err, d.replace(r.sink, *cmp.Or(r.options, &current.options)))
+			if err != nil {
+				r.result <- ErrDrainLost
+				return errors.Join(ErrDrainLost, err)
+			}
+			r.result <- nil
+		}
+	}
+}
+
+// Restart replaces the drain, and the sink and the options unless they are nil. Invalid options change nothing. It owns
+// fresh, and closes the sink that is no longer used. Calls with a sink must not overlap.
+func (d *Delivery) Restart(fresh sinks.Sink, o *drain.Options) error {
+	unused := fresh
+	defer func() {
+		if fresh == nil {
+			return
+		}
+		if err := unused.Close(); err != nil {
+			d.Log.Warn("cannot close the previous sink", "error", err)
+		}
+	}()
+	before := d.State()
+	if err := cmp.Or(o, &before.options).Check(); err != nil {
+		return err
+	}
+	r := restart{sink: fresh, options: o, result: make(chan error, 1)}
+	select {
+	case d.restarts <- r:
+		unused = before.Sink
+		return <-r.result
+	case <-d.stopped:
+		return ErrDrainLost
+	}
+}
+
+// State returns the present state. It does no I/O.
+func (d *Delivery) State() State {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.state
+}
+
+// Discard calls Discard on the current drain, and gives up if that stops.
+func (d *Delivery) Discard(ctx context.Context, cause tally.Kind, keepBytes int64) (uint64, error) {
+	current := d.State()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(current.running, cancel)()
+	return d.Account.Discard(cause, func() (uint64, error) { return current.Drain.Discard(ctx, keepBytes) })
+}
+
+// Pause pauses or resumes the drain. A held drain does not resume.
+func (d *Delivery) Pause(yes bool) { d.changePause(func() { d.paused = yes }) }
+
+// Hold returns why the drain awaits the records of another sink, or "".
+func (d *Delivery) Hold() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.holds) == 0 {
+		return ""
+	}
+	return slices.Min(slices.Collect(maps.Values(d.holds)))
+}
+
+func (d *Delivery) awaits(sink string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.holds[sink] != ""
+}
+
+func (d *Delivery) isPausedLocked() bool { return d.paused || d.spec.Held || len(d.holds) > 0 }
+
+// changePause calls change with the lock held, and then pauses or resumes the drain.
+func (d *Delivery) changePause(change func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	wasPaused := d.isPausedLocked()
+	change()
+	switch isPaused := d.isPausedLocked(); {
+	case isPaused == wasPaused:
+	case isPaused:
+		d.state.Drain.Pause()
+	default:
+		d.state.TryingSince = time.Now()
+		d.state.Drain.Resume()
+	}
+}

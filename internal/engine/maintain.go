@@ -1,0 +1,109 @@
+package engine
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/wab/quarantine"
+)
+
+// readShare keeps a repeated read of the quarantine or of a backlog from taking more than 1/readShare of the time.
+const readShare = 10
+
+// maintain does the background work until ctx is done.
+func (e *Engine) maintain(ctx context.Context) {
+	defer close(e.done)
+	var wg sync.WaitGroup
+	wg.Go(func() { e.watchQuarantine(ctx) })
+	wg.Go(func() { e.compactQueues(ctx) })
+	wg.Go(func() { e.followFreedSpace(ctx) })
+	for _, d := range e.Deliveries {
+		wg.Go(func() { d.outages.Run(ctx) })
+		wg.Go(func() { d.scanBacklog(ctx) })
+	}
+	if !e.isHeld {
+		for _, from := range e.Removed {
+			wg.Go(func() { e.forward(ctx, from) })
+		}
+	}
+	wg.Wait()
+}
+
+// compactQueues frees the space of delivered records after a failure. A DLQ does that with each change, but there may
+// be no further change.
+func (e *Engine) compactQueues(ctx context.Context) {
+	for beat.Sleep(ctx, beat.Delay(0)) {
+		for _, q := range e.queues() {
+			if err := q.Letters.Compact(ctx); err != nil && ctx.Err() == nil {
+				e.opts.Log.Warn("cannot free or reserve space in the dead-letter queue; retrying", "sink", q.Name,
+					"error", err)
+			}
+		}
+	}
+}
+
+// scanBacklog has the backlog counted whenever that is needed.
+func (d *Delivery) scanBacklog(ctx context.Context) {
+	for ctx.Err() == nil {
+		begun := time.Now()
+		if err := d.Account.ScanBacklog(ctx); err != nil {
+			d.Log.Debug("cannot count the backlog; retrying", "error", err)
+		}
+		beat.Sleep(ctx, beat.Delay(readShare*time.Since(begun)))
+	}
+}
+
+// watchQuarantine delivers skipped records that have become readable. It reads the quarantine at the start, after
+// Reclaim, and whenever its files change.
+func (e *Engine) watchQuarantine(ctx context.Context) {
+	var recipients []account.Recipient
+	for _, d := range e.Deliveries {
+		isKeyed := func() bool { return d.State().Order.Keyed() }
+		recipients = append(recipients, account.Recipient{Account: d.Account, Keyed: isKeyed, Log: d.Log})
+	}
+	for seen := uint64(0); ctx.Err() == nil; {
+		begun := time.Now()
+		files, _ := e.data.ReadDir(quarantine.Dir) // account.Reclaim reports the error
+		if now := datadir.Fingerprint(files); now != seen {
+			seen = now
+			account.Reclaim(ctx, e.data, e.opts.WAL.Codec, e.opts.Log, recipients)
+			e.hasReclaimed.Store(true)
+		}
+		select {
+		case <-e.reclaims:
+			seen = 0
+		case <-time.After(beat.Delay(min(readShare*time.Since(begun), time.Minute))):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Reclaim has the quarantine read again, because the cause of a skip may have been repaired.
+func (e *Engine) Reclaim() {
+	select {
+	case e.reclaims <- struct{}{}:
+	default:
+	}
+}
+
+// HasReclaimed reports whether the first attempt to deliver the quarantined records has ended.
+func (e *Engine) HasReclaimed() bool { return e.hasReclaimed.Load() }
+
+// RereadQueues finds the records in the DLQs for which the codec has got the key since Open.
+func (e *Engine) RereadQueues() {
+	reread := func(q Queue) {
+		if err := q.Letters.Reread(context.Background()); err != nil {
+			e.opts.Log.Error("cannot read the dead letters with the new keys; restart weir", "sink", q.Name, "error", err)
+		}
+	}
+	for _, q := range e.Removed {
+		reread(q)
+	}
+	for _, d := range e.Deliveries {
+		d.Account.Unlock(func() { reread(d.Queue) })
+	}
+}

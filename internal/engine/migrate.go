@@ -1,0 +1,148 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// The DLQ records of a sink that was removed, or that no longer takes their source, migrate to other sinks. Package
+// account says which go where.
+
+// retryInterval is the pause before a migration is tried again.
+const retryInterval = time.Second
+
+func keepsNothing(record.Source) bool { return false }
+
+// successors returns a Successor for each delivery.
+func (e *Engine) successors() (all []*account.Successor) {
+	for _, d := range e.Deliveries {
+		successor := d.Account.Successor(d.State().options)
+		successor.GotSpilled = d.noteFound
+		all = append(all, successor)
+	}
+	return all
+}
+
+// migrateRerouted moves the records that wait for a sink that no longer takes their source. A record that cannot be
+// moved is delivered to the sink that has it.
+func (e *Engine) migrateRerouted() {
+	for _, d := range e.Deliveries {
+		if d.spec.Sources.All() || !d.hasOthersLetters() {
+			continue
+		}
+		n, err := account.Migrate(context.Background(), d.Letters, d.spec.Sources.Has, e.successors())
+		if n > 0 {
+			d.Log.Info("gave parked and requeued records to the sinks that take their source", "letters", n)
+		}
+		if err != nil {
+			d.Log.Warn("cannot reroute parked and requeued records; they stay with this sink", "error", err)
+		}
+	}
+}
+
+// hasOthersLetters takes one read of the DLQ, where a migration takes two. Most starts need no more.
+func (d *Delivery) hasOthersLetters() bool {
+	for letter, err := range d.Letters.List() {
+		if err == nil && !d.spec.Sources.Has(letter.Source) {
+			return true
+		}
+	}
+	return false
+}
+
+// openRemoved opens the DLQs of the sinks that are gone, and migrates their records.
+func (e *Engine) openRemoved() error {
+	names, err := datadir.Queues(e.data)
+	for _, name := range names {
+		if slices.ContainsFunc(e.Deliveries, func(d *Delivery) bool { return d.Name == name }) {
+			continue
+		}
+		from, err := e.openQueue(name)
+		if err != nil {
+			e.opts.Unlimited.Warn("cannot read the dead letters of a removed sink", "sink", name, "error", err)
+			e.Unmigrated = err
+			continue
+		}
+		e.Removed = append(e.Removed, from)
+		queue := account.OfRemoved(from.Letters).Queue()
+		if queue.Records == 0 || e.isHeld {
+			continue
+		}
+		e.opts.Unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks "+
+			"that take their source", "sink", name, "letters", queue.Records, "final", queue.Final,
+			"command", "weir deadletter list --sink-name "+name)
+		if err := e.migrateRemoved(context.Background(), from); err != nil {
+			e.Unmigrated = err
+			e.holdSuccessors(from, err)
+		}
+	}
+	return err
+}
+
+func (e *Engine) migrateRemoved(ctx context.Context, from Queue) error {
+	n, err := account.Migrate(ctx, from.Letters, keepsNothing, e.successors())
+	if n > 0 {
+		e.opts.Log.Info("gave the letters of a removed sink to the sinks that take their source", "sink", from.Name,
+			"letters", n)
+	}
+	return err
+}
+
+// holdSuccessors holds the sinks that keep an order and have yet to get records of a removed sink.
+func (e *Engine) holdSuccessors(from Queue, cause error) {
+	successors := e.successors()
+	awaits := make([]bool, len(successors))
+	for t, err := range account.Transfers(from.Letters.List(), keepsNothing, successors) {
+		for i := range awaits {
+			mayBeForAny := err != nil && !account.IsDamage(err)
+			awaits[i] = awaits[i] || mayBeForAny || slices.Contains(t.To, i)
+		}
+	}
+	reason := fmt.Sprintf("To keep the order, it first needs the earlier records of the removed sink %s, which cannot "+
+		"be moved: %v. weir retries every second. Free some space, or check the disk", from.Name, cause)
+	for i, d := range e.Deliveries {
+		if awaits[i] && successors[i].KeepsOrder() {
+			d.changePause(func() { d.holds[from.Name] = reason })
+		}
+	}
+}
+
+// forward completes the migration from a removed sink if that has failed, and then migrates its records as they are
+// requeued or unlocked, until ctx is done.
+func (e *Engine) forward(ctx context.Context, from Queue) {
+	isAwaited := func(d *Delivery) bool { return d.awaits(from.Name) }
+	hasWork := func() bool { return account.OfRemoved(from.Letters).HasWork() }
+	for version := uint64(0); ctx.Err() == nil; {
+		var err error
+		if slices.ContainsFunc(e.Deliveries, isAwaited) || hasWork() {
+			err = e.migrateRemoved(ctx, from)
+		}
+		if err == nil {
+			e.releaseSuccessors(from)
+		} else if ctx.Err() == nil {
+			e.opts.Log.Warn("cannot hand over the letters of a removed sink; retrying", "sink", from.Name, "error", err)
+		}
+		if err != nil || hasWork() { // records were requeued meanwhile, or cannot be read at present
+			beat.Sleep(ctx, retryInterval)
+		} else if version, err = from.Letters.WaitRequeued(ctx, version); err != nil {
+			return
+		}
+	}
+}
+
+// releaseSuccessors ends the holds for a removed sink. A running drain would find its new records only after it has
+// sent later ones, so each successor gets a new drain.
+func (e *Engine) releaseSuccessors(from Queue) {
+	for _, d := range e.Deliveries {
+		if d.awaits(from.Name) && d.Restart(nil, nil) == nil { // Run reports a failure
+			d.changePause(func() { delete(d.holds, from.Name) })
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/storage/budget"
+	"github.com/weir-agent/weir/wab"
+)
+
+// SetLimits changes MaxBytes and MinFreeBytes of Options.WAL. maxBytes must not be negative.
+func (e *Engine) SetLimits(maxBytes, minFreeBytes int64) {
+	e.limiting.Lock()
+	defer e.limiting.Unlock()
+	e.maxBytes = maxBytes
+	e.minFree.Store(minFreeBytes)
+	e.applyLimitsLocked()
+}
+
+func (e *Engine) applyLimitsLocked() {
+	_ = e.WAL.SetLimits(e.maxBytes, e.minFree.Load()) // fails only for a negative size
+	if e.opts.LimitsChanged != nil {
+		e.opts.LimitsChanged()
+	}
+}
+
+// followFreedSpace raises the default limit of the WAL, which is a share of the available space. After a start on a
+// full disk, the WAL would otherwise refuse records however much space becomes free.
+func (e *Engine) followFreedSpace(ctx context.Context) {
+	for most := int64(0); beat.Sleep(ctx, beat.Delay(0)); {
+		free, _, err := e.data.Space()
+		if available := free + e.WAL.UsedBytes(); err == nil && available > most {
+			most = available
+			e.limiting.Lock()
+			e.applyLimitsLocked()
+			e.limiting.Unlock()
+		}
+	}
+}
+
+// RoomOnDisk returns how many more bytes of Blocked or Spilled records the file system has room for.
+func (e *Engine) RoomOnDisk(kind deadletter.Kind) int64 {
+	disk := budget.Disk{MaxBytes: e.WAL.MaxBytes(), LogBytes: e.WAL.UsedBytes()}
+	disk.MinFreeBytes = cmp.Or(e.minFree.Load(), wab.Defaults().MinFreeBytes)
+	largest := budget.MaxSegmentBytes(disk.MaxBytes, len(e.WAL.Writable()))
+	disk.SegmentBytes = min(cmp.Or(e.opts.WAL.SegmentBytes, wab.Defaults().SegmentBytes), largest)
+	disk.RetainedBytes, _ = e.WAL.Retained()
+	disk.Free, disk.Total, _ = e.data.Space() // both stay 0 if the file system does not report them
+	if kind == deadletter.Blocked {
+		return disk.ForBlocked()
+	}
+
+	var spill budget.Spill
+	var inLog, withoutSpill int64 // of the sink that is furthest behind
+	for _, d := range e.Deliveries {
+		left := d.Account.Undelivered()
+		ownInLog, _ := left.DiskBytes()
+		inLog = max(inLog, ownInLog)
+		withoutSpill = max(withoutSpill, left.LimitBytes())
+		if spilled := left.Spill(); spilled != nil {
+			spill.FileBytes += spilled.FileBytes
+		}
+	}
+	spill.LogBytes = withoutSpill - inLog
+	return disk.ForSpill(spill)
+}
