@@ -43,6 +43,7 @@ type Drain struct {
 	retries     *retry.Queue
 	retryWorker worker
 	room        spillRoom
+	linger      time.Duration
 	ran         atomic.Bool
 }
 
@@ -81,6 +82,7 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 		flush:       source.NewFlush(),
 		retryWorker: newWorker(requeueWorker, &filled, turns),
 		room:        spillRoom{store: dead, other: filled.RoomToSpill},
+		linger:      filled.Linger,
 	}
 	expiry := source.Expiry{MaxAge: filled.MaxAge, Started: filled.Started}
 	d.retries = retry.New(dead, d.sender, expiry, d.retryWorker.Worker)
@@ -181,6 +183,7 @@ func (d *Drain) Stats() Stats {
 	st.Requests = RequestStats{
 		InFlight: load.InFlight, Limit: load.Limit, Maximum: load.Maximum, AtLimit: load.AtLimit, Recent: load.Recent,
 		Times: totals.Times, Timeouts: totals.Timeouts, LastTimeout: totals.LastTimeout,
+		WaitUntil: load.WaitUntil, WaitStatus: totals.WaitStatus,
 	}
 	return st
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -29,6 +30,8 @@ type meter struct {
 	shard    int
 	observer Observer
 	losses   lossLog
+	// followsLetters is set while the next records of the shard may not be sent before letters in the store.
+	followsLetters atomic.Bool
 
 	mu      sync.Mutex
 	stats   ShardStats

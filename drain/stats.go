@@ -37,6 +37,10 @@ type RequestStats struct {
 	// Timeouts counts those that got no response in time, or a 504. LastTimeout is the last of the former, or zero.
 	Timeouts    uint64
 	LastTimeout time.Time
+	// WaitUntil is the end of a pause that the endpoint has asked for, as with Retry-After, or zero. It leaves out the
+	// pauses of single order keys. WaitStatus is the status code of the last such response, or 0.
+	WaitUntil  time.Time
+	WaitStatus int
 }
 
 // ShardStats is a snapshot of one shard. The number of records read since the start equals

@@ -42,11 +42,25 @@ func (r *statusReporter) publish(nextAttempt time.Time, readErr error, now time.
 		st.Blocking = r.blocking()
 		st.RequestRecords = proven.Records
 	})
+	r.meter.followsLetters.Store(r.followsLetters())
 	if readErr != nil {
 		r.meter.setState(Failed, readErr.Error())
 		return
 	}
 	r.meter.publishState(state, r.loop.Status())
+}
+
+// followsLetters reports whether the next records may not be sent before letters in the store.
+func (r *statusReporter) followsLetters() bool {
+	if r.pending.outbox.empty() {
+		return r.pending.keys.StuckKeys() > 0
+	}
+	for _, l := range r.pending.lanes.All() {
+		if r.pending.followsSpilled(l) {
+			return true
+		}
+	}
+	return false
 }
 
 // publishQueues publishes the longest queues of keys, once a second. It returns when to call it again.

@@ -22,7 +22,7 @@ type worker struct {
 func newWorker(shard int, opts *Options, turns turn.Scheduler) worker {
 	m := newMeter(shard, opts.Observer)
 	return worker{
-		Worker:          send.Worker{Waker: wait.NewWaker(), Turn: turns.Join(), Reporter: m},
+		Worker:          send.Worker{Waker: wait.NewWaker(), Turn: turns.Join(), Reporter: m, Activity: new(send.Activity)},
 		meter:           m,
 		restartInterval: opts.RestartInterval,
 	}

@@ -210,6 +210,7 @@ func (c *conn) reserve() int64 {
 // submit appends one run. With retain set it copies tracked payloads, because the read buffer will
 // be overwritten before their ids are computed.
 func (c *conn) submit(run *frameRun, retain bool) {
+	c.srv.count.runs.Begin()
 	c.srv.count.frames[run.kind].Add(uint64(run.frames))
 	if run.kind == frame.HealthCheck || run.kind == frame.Nack || run.notStored {
 		return
@@ -254,6 +255,8 @@ func (c *conn) write(b []byte) {
 	}
 	n, err := c.tryWrite(b)
 	if err == nil && n < len(b) {
+		c.srv.count.blockedWrites.Begin()
+		defer c.srv.count.blockedWrites.End()
 		err = c.nc.SetWriteDeadline(time.Now().Add(c.srv.cfg.WriteTimeout))
 		if err == nil {
 			_, err = c.nc.Write(b[n:])

@@ -68,6 +68,7 @@ func (s *replyWriter) flush(runs []frameRun) {
 // respond waits for a run and appends its replies to s.out.
 func (s *replyWriter) respond(run *frameRun) {
 	count := &s.c.srv.count
+	defer count.runs.End()
 	switch {
 	case run.kind == frame.HealthCheck && !run.notStored:
 		for range run.frames {

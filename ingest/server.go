@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/ingest/frame"
 	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/internal/unixsocket"
 )
 
@@ -56,6 +57,8 @@ type counters struct {
 	frames                                            [typeSlots]atomic.Uint64
 	nacks                                             [reasonSlots]atomic.Uint64
 	answerTimes                                       *histogram.Histogram
+	runs                                              stages.Counter // from their append to their outcome
+	blockedWrites                                     stages.Counter // to producers that do not read their replies
 }
 
 // observeLatency records that replying to a number of records took d.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/ingest/frame"
 	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/stages"
 )
 
 // Stats holds a server's totals since New. Open and MemoryBytes are current values.
@@ -82,4 +83,11 @@ func (s *Server) Stats() Stats {
 		}
 	}
 	return out
+}
+
+// Work shows whether the frames that were read get their replies. weir's own monitoring calls it.
+func (s *Server) Work() stages.Work {
+	work := s.count.runs.Work()
+	work.Explained = s.count.blockedWrites.Work().Waiting // its later frames wait for that producer
+	return work
 }

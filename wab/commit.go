@@ -183,6 +183,8 @@ func (c *committer) waitSpan(sp *span, d record.Durability) error {
 // syncs or sleeps, releasing mu while it does. There are no lost wakeups: waiters check for work
 // under mu before sleeping, and every turn ends with handoverLocked.
 func (c *committer) waitLocked(g *group, d record.Durability) error {
+	c.beginWaitLocked()
+	defer c.endWaitLocked()
 	for {
 		if err, ok := g.outcome(d); ok {
 			return err

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -33,7 +34,8 @@ type housekeeper struct {
 	lastFailure     time.Time
 	retainedChecked time.Time
 
-	removing sync.Mutex // held by removeConfirmed, and taken by Log.Erase
+	work     stages.Counter // has a step for each round, and for each segment in it
+	removing sync.Mutex     // held by removeConfirmed, and taken by Log.Erase
 }
 
 // run repeats runOnce until the shard stops.
@@ -53,6 +55,7 @@ func (h *housekeeper) run() {
 		if wait := h.runOnce(); wait > 0 {
 			timer.Reset(wait)
 		}
+		h.work.Step()
 	}
 }
 
@@ -196,6 +199,7 @@ func (h *housekeeper) sealClosed() (failed bool) {
 			return true
 		}
 		h.faults.Clear("seal")
+		h.work.Step()
 	}
 }
 
@@ -318,6 +322,7 @@ func (h *housekeeper) removeConfirmed(shutdown bool) (failed bool) {
 			return failed
 		}
 		err := h.discard(f, spare)
+		h.work.Step()
 		if errors.Is(err, fs.ErrNotExist) { // already deleted from outside
 			err, spare = nil, false
 		}
@@ -567,7 +572,10 @@ func (h *housekeeper) attestStart() (failed bool) {
 	for _, f := range append(segs, h.leftovers...) {
 		seg := chain.Segment{Number: f.number, Run: f.run, Size: f.size}
 		if f.recovered && f.phase == sealed { // only the housekeeper changes the phase of those
-			seg.Open = func() (vfs.File, error) { return h.openRead(f) }
+			seg.Open = func() (vfs.File, error) {
+				h.work.Step()
+				return h.openRead(f)
+			}
 		}
 		onDisk = append(onDisk, seg)
 	}

@@ -216,6 +216,8 @@ func (p *preparer) awaitSegmentLocked() error {
 	if p.err != nil {
 		return p.err // retried in the background
 	}
+	p.beginWaitLocked()
+	defer p.endWaitLocked()
 	p.awaited = true
 	ch := p.ended.Next()
 	signal(p.wakePreparer)

@@ -41,6 +41,8 @@ type shardState struct {
 	lastNumbered uint64
 	stats        statistics
 	arrived      event.Event // more records are readable
+	waiters      int         // producers that wait for a commit or a segment
+	waitsEnded   uint64
 
 	claimUnsaved atomic.Bool // Resume could not save the progress
 }

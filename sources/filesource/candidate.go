@@ -82,7 +82,7 @@ func (l *listing) sample(c *candidate) bool { return c.start != nil || l.inspect
 
 // inspect calls look with the text of c. After an error it notes c as unreadable, and returns false.
 func (l *listing) inspect(c *candidate, look func(*content) error) bool {
-	text, err := openContent(c.name, c.id, c.birth)
+	text, err := openContent(c.name, c.id, c.birth, &l.source.work)
 	if err == nil {
 		err = look(text)
 		text.Close() // read only

@@ -86,6 +86,7 @@ func unpacker(name string) func(io.Reader) (io.Reader, error) {
 // content reads the text of an open file, which may be compressed.
 type content struct {
 	*os.File
+	work   *work
 	unpack func(io.Reader) (io.Reader, error)
 
 	// For a compressed file: the text of the last read, which ends where the decompressor stands.
@@ -95,7 +96,8 @@ type content struct {
 }
 
 // openContent opens name, or returns fs.ErrNotExist if that is no longer the file with that id and birth time.
-func openContent(name string, id identity, birth int64) (*content, error) {
+func openContent(name string, id identity, birth int64, w *work) (*content, error) {
+	w.visit(name)
 	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
 	if err != nil {
 		return nil, err
@@ -106,11 +108,17 @@ func openContent(name string, id identity, birth int64) (*content, error) {
 	if born, ok := birthOf(name, id); !ok || born != birth {
 		return nil, errors.Join(fs.ErrNotExist, f.Close())
 	}
-	return &content{File: f, unpack: unpacker(name)}, nil
+	return &content{File: f, work: w, unpack: unpacker(name)}, nil
 }
 
 // onDisk returns a reader of the file's bytes, even if they are compressed.
-func (c *content) onDisk() *content { return &content{File: c.File} }
+func (c *content) onDisk() *content { return &content{File: c.File, work: c.work} }
+
+// ReadAt counts each read as progress, because checking a large file can take minutes.
+func (c *content) ReadAt(b []byte, off int64) (int, error) {
+	c.work.visit(c.Name())
+	return c.File.ReadAt(b, off)
+}
 
 // read fills b with the text at off, or with what there is of it.
 func (c *content) read(b []byte, off int64) ([]byte, error) {
@@ -131,7 +139,7 @@ func (c *content) read(b []byte, off int64) ([]byte, error) {
 
 func (c *content) readPacked(b []byte, off int64) (n int, err error) {
 	if c.text == nil || off < c.from {
-		if c.text, err = c.unpack(io.NewSectionReader(c.File, 0, math.MaxInt64)); err != nil {
+		if c.text, err = c.unpack(io.NewSectionReader(c, 0, math.MaxInt64)); err != nil {
 			c.text = nil
 			return 0, err
 		}

@@ -34,6 +34,17 @@ func (s *Source) noticeFinish() {
 	}
 }
 
+// noteMissedFinish clears Stats.Scanned if Run ends without the scan that Finish has asked for.
+func (s *Source) noteMissedFinish() {
+	hasScanned := s.finishing
+	s.noticeFinish()
+	if s.finishing && !hasScanned {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.unread.counted = false
+	}
+}
+
 // setGoals fixes how far the active streams are read, so that a busy writer cannot keep the source running.
 func (s *Source) setGoals() {
 	for st := range s.active {

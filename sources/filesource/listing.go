@@ -93,6 +93,7 @@ func (l *listing) match(in *input, pattern string, earlier []*input) {
 		}
 		name := filepath.Join(l.resolve(filepath.Dir(path)), filepath.Base(path))
 		if !e.Type().IsRegular() || !strings.ContainsAny(filepath.Base(pattern), "*?[") { // it may be a link
+			l.source.work.visit(path)
 			var err error
 			if name, err = filepath.EvalSymlinks(path); err != nil {
 				l.fail(path, err)
@@ -177,6 +178,7 @@ func (l *listing) add(name, path string) *candidate {
 	if listedBefore || isArchive(name) || l.source.own.has(name) {
 		return nil
 	}
+	l.source.work.visit(name)
 	info, err := os.Stat(name)
 	if err != nil || !info.Mode().IsRegular() || l.source.own.output[identityOf(info)] {
 		l.fail(name, err)
@@ -204,6 +206,7 @@ func (l *listing) add(name, path string) *candidate {
 func (l *listing) resolve(dir string) string {
 	real, ok := l.real[dir]
 	if !ok {
+		l.source.work.visit(dir)
 		var err error
 		if real, err = filepath.EvalSymlinks(dir); err != nil {
 			l.fail(dir, err)
@@ -217,6 +220,7 @@ func (l *listing) resolve(dir string) string {
 func (l *listing) readDir(real string) []fs.DirEntry {
 	entries, ok := l.entries[real]
 	if !ok {
+		l.source.work.visit(real)
 		var err error
 		entries, err = os.ReadDir(real)
 		l.fail(real, err)
@@ -263,6 +267,7 @@ func (l *listing) ReadDir(dir string) ([]fs.DirEntry, error) {
 // Stat implements fs.StatFS.
 func (l *listing) Stat(name string) (fs.FileInfo, error) {
 	name = filepath.Join("/", name)
+	l.source.work.visit(name)
 	info, err := os.Stat(name)
 	if l.fail(name, err); errors.Is(err, fs.ErrNotExist) { // its rotations may exist, and it may appear
 		l.resolve(filepath.Dir(name))

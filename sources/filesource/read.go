@@ -46,6 +46,7 @@ func (s *Source) readActive(ctx context.Context, now time.Time) (busy bool, err 
 	waits := s.passOnHeld()
 	due := s.dueStreams(now)
 	for _, st := range due {
+		s.work.visit(st.Name)
 		if st.open == nil && !s.reopen(st) { // even if nothing can be stored, so that it survives its removal
 			continue
 		}
@@ -110,11 +111,13 @@ func byAge(a, b *stream) int { return a.age - b.age }
 func (s *Source) readStream(st *stream, now time.Time) (attempts []attempt, more bool, err error) {
 	for range readsPerRound {
 		a := attempt{stream: st, before: st.position}
+		s.work.visit(st.Name)
 		next := s.read(st, now)
 		if len(next.records) > 0 {
 			st.number += uint64(len(next.records))
 			a.after = st.position
 			a.cuts = next.cuts
+			s.work.visit("")
 			a.wait, err = s.store.append(st, next.records, len(attempts) == 0)
 			if err != nil {
 				s.undo(a)
@@ -133,6 +136,7 @@ func (s *Source) readStream(st *stream, now time.Time) (attempts []attempt, more
 
 // awaitAcks waits for attempts, and undoes the first of each stream that has failed.
 func (s *Source) awaitAcks(attempts []attempt) (failure error) {
+	s.work.visit("")
 	undone := map[*stream]bool{}
 	for _, a := range attempts {
 		s.appended = true
@@ -427,7 +431,7 @@ func (s *Source) skipToEnd(st *stream, text *content) error {
 
 func (s *Source) reopen(st *stream) bool {
 	var err error
-	if st.open, err = openContent(st.Name, st.File, st.Birth); err == nil {
+	if st.open, err = openContent(st.Name, st.File, st.Birth, &s.work); err == nil {
 		s.opened++
 		st.failing = false
 		return true

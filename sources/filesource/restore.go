@@ -57,7 +57,7 @@ func (s *Source) reread(st *stream, j *joiner, output int, start location, end i
 		return false, nil
 	}
 	owner := s.streams[i]
-	file, err := openContent(owner.Name, owner.File, owner.Birth)
+	file, err := openContent(owner.Name, owner.File, owner.Birth, &s.work)
 	if owner.holder == nil || errors.Is(err, fs.ErrNotExist) {
 		s.changed = true
 		err = errNotFoundYet

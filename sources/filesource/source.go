@@ -71,6 +71,8 @@ type Source struct {
 	finishOnce  sync.Once
 	finishing   bool // Run has noticed that
 
+	work work // safe for concurrent use
+
 	mu         sync.Mutex
 	unread     unreadText
 	lastLoss   Loss
@@ -164,6 +166,8 @@ func (s *Source) Scan(ctx context.Context) error {
 
 // round scans if that is due, and reads. It reports whether there is more to read at once.
 func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error) {
+	s.work.Begin()
+	defer s.work.End()
 	s.watcher.writers.update() // before the kernel's queue overflows
 	scan := !now.Before(s.scanDue())
 	if scan {
@@ -190,6 +194,7 @@ func (s *Source) round(ctx context.Context, now time.Time) (busy bool, err error
 }
 
 func (s *Source) stop() {
+	s.noteMissedFinish()
 	for st := range s.active { // with their sizes, for the count of a loss
 		s.dirty[st] = true
 	}

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/internal/unixsocket"
 	"github.com/weir-agent/weir/sources"
 )
@@ -173,6 +174,7 @@ func (s *Source) closeListeners() error {
 type counters struct {
 	stored, records, refused, failed, busy atomic.Uint64
 	deduplicated                           atomic.Uint64
+	writes                                 stages.Counter
 }
 
 // Stats holds the source's counters since New. Open and MemoryBytes are gauges.

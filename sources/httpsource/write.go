@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/internal/pending"
 )
@@ -28,12 +29,15 @@ func (s *Source) store(w http.ResponseWriter, checked *write) error {
 
 // beginStore appends the records. The caller must call finishStore.
 func (s *Source) beginStore(checked *write) {
+	s.count.writes.Begin()
 	checked.appended = s.appendOnce(checked.log, checked.request, checked.body, checked.records)
 }
 
 // finishStore waits until the records are on stable storage, and only then writes the success response.
 func (s *Source) finishStore(w http.ResponseWriter, checked *write) error {
-	if err := checked.appended.Wait(); err != nil {
+	err := checked.appended.Wait()
+	s.count.writes.End() // the response may wait for its sender
+	if err != nil {
 		return err
 	}
 	records := len(checked.records)
@@ -48,3 +52,6 @@ func (s *Source) finishStore(w http.ResponseWriter, checked *write) error {
 	checked.reply(w)
 	return nil
 }
+
+// Work shows whether the requests that were read get stored. weir's own monitoring calls it.
+func (s *Source) Work() stages.Work { return s.count.writes.Work() }

@@ -10,6 +10,7 @@ type Load struct {
 	InFlight, Limit, Maximum int
 	AtLimit                  bool
 	Recent                   time.Duration
+	WaitUntil                time.Time
 }
 
 // Load describes the calls of a sink with that many shards.
@@ -19,6 +20,11 @@ func (p *Pace) Load(shards int, now time.Time) Load {
 	l.Limit = min(p.concurrency.limit(), l.Maximum)
 	// With a fast endpoint, a snapshot often falls between an answer and the next call.
 	l.AtLimit = l.InFlight >= l.Limit || now.Sub(p.heldAt) < time.Second
+	for _, s := range p.streams {
+		if s.quota != nil && s.quota.notBefore.After(now) {
+			l.WaitUntil = latest(l.WaitUntil, s.quota.notBefore)
+		}
+	}
 	return l
 }
 

@@ -120,7 +120,8 @@ func (r *rig) start(respond func(sinks.Batch) []sinks.Outcome) {
 	}
 	config := send.Config{SinkTimeout: time.Minute, StopTimeout: 5 * time.Second, Waits: waits}
 	sender := send.New(sink, route.New(r.able, r.route), config)
-	r.Queue = New(r.store, sender, source.Expiry{}, send.Worker{Waker: wait.NewWaker(), Reporter: r})
+	worker := send.Worker{Waker: wait.NewWaker(), Reporter: r, Activity: new(send.Activity)}
+	r.Queue = New(r.store, sender, source.Expiry{}, worker)
 	r.index.capacity = r.capacity
 	ctx, cancel := context.WithCancel(r.t.Context())
 	ended := make(chan error, 1)

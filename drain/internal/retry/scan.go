@@ -95,6 +95,7 @@ func (d *disk) listWaiting(now time.Time) (found scanResult, keyed []scannedKeye
 		if d.loop.Stopping() {
 			return nil, nil, nil
 		}
+		d.loop.NoteRead()
 		failed = cmp.Or(failed, err)
 		isWaiting := l.Kind() != deadletter.Dead
 		if err != nil || !isWaiting && !finalsBlock {

@@ -48,6 +48,8 @@ func (l *Loop) Call(permit *pace.Permit, b sinks.Batch, rule order.Rule, finish 
 			ended := time.Now()
 			l.Post(func() { l.returned(c, out, ended) })
 		}()
+		l.worker.Activity.Calls.Begin()
+		defer l.worker.Activity.Calls.End()
 		out = c.deliver(ctx, b)
 	})
 }

@@ -25,6 +25,7 @@ type Worker struct {
 	Waker    wait.Waker // asks for a step
 	Turn     turn.Turn
 	Reporter Reporter
+	Activity *Activity
 }
 
 // Loop is an event loop. Post, Context and Stopping are safe for concurrent use. The other methods belong to the
@@ -79,6 +80,7 @@ func (l *Loop) Go(f func()) { l.wg.Go(f) }
 // Background runs a job on another goroutine, and then done on the loop's. A panic becomes the job's error.
 func (l *Loop) Background(job func() error, done func(error)) {
 	l.jobs++
+	l.worker.Activity.jobs.Begin()
 	own := l.sender.Turns.Join()
 	l.wg.Go(func() {
 		own.Wait()
@@ -87,6 +89,7 @@ func (l *Loop) Background(job func() error, done func(error)) {
 			if v := recover(); v != nil {
 				err = l.worker.Reporter.Panicked(false, v)
 			}
+			l.worker.Activity.jobs.End()
 			own.Wait()
 			l.Post(func() {
 				l.jobs--
@@ -96,6 +99,9 @@ func (l *Loop) Background(job func() error, done func(error)) {
 		err = job()
 	})
 }
+
+// NoteRead shows that a long job advances. It is safe for concurrent use.
+func (l *Loop) NoteRead() { l.worker.Activity.Reads.Step() }
 
 // Stopping reports whether a stop has begun.
 func (l *Loop) Stopping() bool { return l.stopping.Load() }

@@ -44,7 +44,7 @@ func startCall(ctx context.Context, t *testing.T, sink sinkFunc) *rig {
 	router := route.New(sinks.Abilities{}, route.Config{Order: order.Settings{MaxInFlight: 1}})
 	sender := New(sink, router, Config{SinkTimeout: time.Minute, HangGrace: 5 * time.Second, StopTimeout: 10 * time.Second})
 	r := new(rig)
-	r.Loop = NewLoop(ctx, sender, Worker{Waker: wait.NewWaker(), Reporter: r})
+	r.Loop = NewLoop(ctx, sender, Worker{Waker: wait.NewWaker(), Reporter: r, Activity: new(Activity)})
 	permit, _ := r.Permit(pace.Lane{}, pace.Delivery, pace.Size{Records: 1}, time.Now())
 	r.Call(permit, sinks.Batch{Records: make([]record.Record, 1)}, order.Rule{}, func(v Result) pace.Failure {
 		r.results = append(r.results, v)

@@ -71,6 +71,13 @@ func (p *Pacer) IsContended(w wait.Waker, stream int) bool {
 	return slices.ContainsFunc(p.waiting, func(v waiter) bool { return v.worker != w && v.lane.Stream == stream })
 }
 
+// HoldsBack reports whether w waits for a permit.
+func (p *Pacer) HoldsBack(w wait.Waker) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.waiting, func(v waiter) bool { return v.worker == w })
+}
+
 // sleep gives up the turns that w has not asked for again. A worker calls it before it waits for an event.
 func (p *Pacer) sleep(w wait.Waker) {
 	p.mu.Lock()

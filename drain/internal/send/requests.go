@@ -15,6 +15,7 @@ type RequestTotals struct {
 	Times       histogram.Times
 	Timeouts    uint64
 	LastTimeout time.Time
+	WaitStatus  int
 }
 
 // requestMeter measures the requests that have reached the endpoint. It is safe for concurrent use.
@@ -23,6 +24,7 @@ type requestMeter struct {
 	times       *histogram.Histogram
 	timeouts    uint64
 	lastTimeout time.Time
+	waitStatus  int
 }
 
 func newRequestMeter() *requestMeter {
@@ -38,6 +40,9 @@ func (m *requestMeter) add(v Result, router *route.Router) {
 	defer m.mu.Unlock()
 	sent := v.Delivered + len(v.Isolated)
 	for _, f := range v.Failures {
+		if v.Outcomes[f.Records[0]].RetryAfter > 0 {
+			m.waitStatus = f.Status
+		}
 		if f.Unsent {
 			continue
 		}
@@ -58,5 +63,7 @@ func (m *requestMeter) add(v Result, router *route.Router) {
 func (m *requestMeter) totals() RequestTotals {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return RequestTotals{Times: m.times.Times(), Timeouts: m.timeouts, LastTimeout: m.lastTimeout}
+	return RequestTotals{
+		Times: m.times.Times(), Timeouts: m.timeouts, LastTimeout: m.lastTimeout, WaitStatus: m.waitStatus,
+	}
 }

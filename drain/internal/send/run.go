@@ -39,8 +39,10 @@ func (l *Loop) Run(task Task) {
 		if l.continueStop(next.Busy, now) || next.Done {
 			return
 		}
+		l.worker.Activity.sleep(next.At)
 		event := l.await(next)
 		l.worker.Turn.Wait()
+		l.worker.Activity.wake()
 		if event != nil {
 			task.locked(func() { l.handle(event) })
 		}

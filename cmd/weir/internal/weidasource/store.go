@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -30,6 +31,7 @@ type store struct {
 	plain      place
 	requests   storedhttp.Heads[place]
 	known      *known
+	work       stages.Counter // appends and their waits
 
 	mu      sync.Mutex
 	scratch *scratch
@@ -98,6 +100,7 @@ func (s *store) placeOf(r *uplink.Record, hops []string) place {
 
 // appending is records on their way to the disk. wait must be called.
 type appending struct {
+	work    *stages.Counter
 	refused uplink.Refusals
 	runs    []appendedRun
 	rest    []uplink.Record // not appended
@@ -113,6 +116,8 @@ type appendedRun struct {
 
 // wait returns once all records but the refused ones are on stable storage. After an error, all but a.failed are.
 func (a *appending) wait() (uplink.Refusals, error) {
+	a.work.Begin()
+	defer a.work.End()
 	err := a.err
 	for _, run := range a.runs {
 		if runErr := run.wait(); runErr != nil {
@@ -150,7 +155,9 @@ func (s *store) append(records []uplink.Record) *appending { return s.appendBatc
 
 // appendBatch is like append. If the batch is ordered, it refuses all records after one that it refuses.
 func (s *store) appendBatch(records []uplink.Record, ordered bool) *appending {
-	a := new(appending)
+	s.work.Begin()
+	defer s.work.End()
+	a := &appending{work: &s.work}
 	hops := s.downstream.Hops()
 	for at := 0; at < len(records); {
 		if ordered && len(a.refused) > 0 {
@@ -277,3 +284,6 @@ func (s *scratch) envelop(run []uplink.Record) {
 		s.payloads = append(s.payloads, s.buffer[start:])
 	}
 }
+
+// Work shows whether the records that have arrived get stored.
+func (s *Source) Work() stages.Work { return s.store.work.Work() }

@@ -1,0 +1,42 @@
+package send
+
+import (
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/internal/stages"
+)
+
+// Activity shows other goroutines what a worker is doing, even if its loop is stuck. It is safe for concurrent use.
+type Activity struct {
+	// Calls counts the calls to the sink until they return, whether or not the loop takes their results.
+	Calls stages.Counter
+	// Reads has a step for each part of a long read.
+	Reads stages.Counter
+	jobs  stages.Counter
+
+	mu     sync.Mutex
+	asleep bool
+	wakeAt time.Time // zero if only an event ends the sleep
+}
+
+func (a *Activity) sleep(until time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.asleep = true
+	a.wakeAt = until
+}
+
+func (a *Activity) wake() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.asleep = false
+}
+
+// Sleeps reports whether the loop runs, and is neither in a step nor waiting for a job. hasTimer is set if it will
+// wake by itself.
+func (a *Activity) Sleeps() (sleeps, hasTimer bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.asleep && !a.jobs.Work().Waiting, !a.wakeAt.IsZero()
+}
