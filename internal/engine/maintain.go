@@ -18,6 +18,7 @@ const readShare = 10
 func (e *Engine) maintain(ctx context.Context) {
 	defer close(e.done)
 	var wg sync.WaitGroup
+	wg.Go(func() { e.logStalls(ctx) })
 	wg.Go(func() { e.watchQuarantine(ctx) })
 	wg.Go(func() { e.compactQueues(ctx) })
 	wg.Go(func() { e.followFreedSpace(ctx) })
