@@ -49,7 +49,7 @@ type replayFlags struct {
 	events                      []event // those that ids name
 	rate                        int
 	requestRate                 float64
-	ignoreBacklog               bool
+	ignoreBacklog, strict       bool
 }
 
 func newReplay(s streams) *cobra.Command {
@@ -84,6 +84,8 @@ func newReplay(s streams) *cobra.Command {
 	flags.StringSliceVar(&f.unrouted, "include-unrouted", nil, "also send the records that are skipped because "+
 		"the routes have changed, or with =SOURCE only those of that source")
 	flags.Lookup("include-unrouted").NoOptDefVal = replay.AllSources
+	flags.BoolVar(&f.strict, "strict", false, "also exit with status 1 if an undelivered record in the range is "+
+		"skipped or left out")
 	flags.IntVar(&f.rate, "rate", 0, "most records to send per second (default: drain.rate_limit)")
 	flags.Float64Var(&f.requestRate, "request-rate", 0,
 		"most requests to send per second, such as 5 or 0.5 (default: drain.request_rate_limit)")
@@ -234,7 +236,7 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if err != nil {
 		return err
 	}
-	if f.undelivered {
+	if f.undelivered || f.strict && !o.OnlyDelivered {
 		plan.AddAbsent(isListening(adminSocket(cfg)))
 	}
 	debug.SetMemoryLimit(replayMemoryLimit + int64(plan.Letters())*replayMemoryPerLetter)
@@ -259,6 +261,10 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	}
 	if o.Resume == nil {
 		result.Problems = append(result.Problems, f.eventsLeftOut(plan)...)
+	}
+	if f.strict && plan.OmitsUndelivered() {
+		result.Problems = append(result.Problems, "undelivered records were skipped or left out (--strict): "+
+			"repeat the command with the flag that is named above")
 	}
 	return f.printResult(s, plan, result, o, earlier, next)
 }

@@ -29,7 +29,6 @@ type queue struct {
 
 // openQueues must follow the listing of the segments, because records move from those to the queues.
 func (p *Plan) openQueues() {
-	p.cursors, _ = datadir.Cursors(p.opts.Data) // an unreadable cursor proves nothing
 	sinks, err := datadir.Queues(p.opts.Data)
 	if err != nil {
 		p.Missing = append(p.Missing, fmt.Sprintf("the dead-letter queues were not replayed: %v", err))
@@ -102,6 +101,9 @@ func (p *Plan) wantsLetter(sink string, l *deadletter.Letter) bool {
 func (p *Plan) addLetter(s *shard, l *deadletter.Letter, pos wab.Position) {
 	// The daemon would deliver a letter whatever became of its route. Another destination goes by its own routes.
 	isRouted := p.opts.Sink != "" || s.judge(l.Source, pos) != unrouted
+	if s.wanted.Has(pos) && !isRouted {
+		p.skipsUndelivered = true
+	}
 	switch {
 	case !s.wanted.Has(pos):
 	case !s.selected.Has(pos) && isRouted:
