@@ -3,6 +3,18 @@ rule_files:
   - weir.rules.yml
 evaluation_interval: 1m
 tests:
+  - name: a hung disk raises one alert
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="disk_hangs"}'
+        values: "2x9"
+      - series: 'weir_condition{condition="cannot_append"}'
+        values: "2x9"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - {labels: '{alertname="WeirStalled", severity="critical"}', value: 1}
   - name: expired records, although the backlog is empty
     interval: 1m
     input_series:

@@ -32,7 +32,9 @@ groups:
           summary: "weir on {{ $labels.instance }} has restarted {{ $value }} times within an hour"
           description: "Producers get no acks during a restart. Check journalctl -u weir, and the memory limit."
       - alert: WeirRefusesPushes
-        expr: max without (condition) (weir:condition{condition=~"disk_full|log_full|backlog_full|cannot_append"}) > 0
+        expr: >-
+          max without (condition) (weir:condition{condition=~"disk_full|log_full|backlog_full|cannot_append"}) > 0
+          unless on (job, instance) weir:condition{condition="disk_hangs"} > 0
         for: 1m
         labels:
           severity: critical
@@ -40,6 +42,15 @@ groups:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-disk-is-full
           summary: "weir on {{ $labels.instance }} is refusing pushes"
           description: "A size limit was reached, the disk is full, or a shard cannot write. Run weir status for the cause."
+      - alert: WeirStalled
+        expr: weir:condition{condition=~"disk_hangs|commit_stalled|housekeeper_stalled|source_stalled|delivery_stalled|dead_letters_stalled"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-stage-is-stalled
+          summary: "weir on {{ $labels.instance }} is stalled: {{ $labels.condition }}"
+          description: "Work is waiting, and none finishes. Run weir status for the disk, mount or stage."
       - alert: WeirSourceRefuses
         expr: max without (condition) (max_over_time(weir_condition{condition="source_refusing"}[5m])) > 0
         for: 10m

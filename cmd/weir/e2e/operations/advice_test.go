@@ -245,13 +245,19 @@ var adviceElsewhere = map[string]string{
 
 // adviceWithoutSteps has the conditions whose remedy names no command and no setting, and what ends them.
 var adviceWithoutSteps = map[string]string{
-	"busy_keys":        "the queues have been delivered",
-	"cannot_append":    "the disk works again",
-	"log_fault":        "the disk works again",
-	"records_refused":  "ten seconds without a refusal",
-	"delivery_stopped": "delivery restarts by itself",
-	"sink_hangs":       "the calls return",
-	"sink_fallback":    "the preferred transport works again",
+	"busy_keys":            "the queues have been delivered",
+	"cannot_append":        "the disk works again",
+	"disk_hangs":           "the disk answers",
+	"source_stalled":       "the mount answers, or a restart",
+	"commit_stalled":       "a restart",
+	"housekeeper_stalled":  "a restart",
+	"delivery_stalled":     "a restart",
+	"dead_letters_stalled": "a restart",
+	"log_fault":            "the disk works again",
+	"records_refused":      "ten seconds without a refusal",
+	"delivery_stopped":     "delivery restarts by itself",
+	"sink_hangs":           "the calls return",
+	"sink_fallback":        "the preferred transport works again",
 }
 
 func drainSetting(lines string) func(*site) { return func(s *site) { s.drain = lines } }

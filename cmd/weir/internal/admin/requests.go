@@ -15,4 +15,7 @@ type Requests struct {
 	// Timeouts counts the requests that got no response in time, or a 504. LastTimeout is the last of the former.
 	Timeouts    uint64     `json:"timeouts"`
 	LastTimeout *time.Time `json:"last_timeout,omitempty"`
+	// WaitUntil is the end of a pause that the endpoint has asked for. WaitStatus is the status code of its response.
+	WaitUntil  *time.Time `json:"wait_until,omitempty"`
+	WaitStatus int        `json:"wait_status,omitempty"`
 }

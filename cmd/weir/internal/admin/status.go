@@ -43,6 +43,8 @@ type Status struct {
 	RefusedLately    uint64  `json:"refused_lately"` // records that were refused in the last ten seconds
 
 	FileSystem FileSystem `json:"file_system"`
+	// Stale means that the disk has not answered in time, so the free space and the quarantine are as last seen.
+	Stale bool `json:"stale,omitempty"`
 
 	Writers   Writers    `json:"writers"`
 	Retention *Retention `json:"retention,omitempty"` // nil if wab.retention is off

@@ -34,6 +34,19 @@ func newAdminClient(path string) *adminClient {
 	}}
 }
 
+// adminError is a response other than 200.
+type adminError struct {
+	status int
+	text   string
+}
+
+func (e *adminError) Error() string { return e.text }
+
+// isUnknownRoute also covers the 405 of a daemon whose page has a pattern for every path.
+func (e *adminError) isUnknownRoute() bool {
+	return e.status == http.StatusNotFound || e.status == http.StatusMethodNotAllowed
+}
+
 // request sends a request and returns the response body. body may be nil.
 func (c *adminClient) request(ctx context.Context, method, path string, body io.Reader) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://weir"+path, body)
@@ -54,7 +67,7 @@ func (c *adminClient) request(ctx context.Context, method, path string, body io.
 		return nil, fmt.Errorf("admin socket %s: %w", c.path, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, errors.New(strings.TrimSpace(string(respBody)))
+		return nil, &adminError{status: resp.StatusCode, text: strings.TrimSpace(string(respBody))}
 	}
 	return respBody, nil
 }

@@ -33,7 +33,7 @@ func newDrainWait(s streams) *cobra.Command {
 	var goal waitGoal
 	cmd.Flags().DurationVar(&goal.timeout, "timeout", 0, "maximum time to wait; 0 waits forever")
 	cmd.Flags().BoolVar(&goal.strict, "strict", false, "also wait for parked records and unfinished lines, and exit "+
-		"with status 1 for dead letters, losses or unreadable files")
+		"with status 1 for dead letters, losses, unreadable files or a source that does not answer")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
 		ctx, stop := command.UntilSignal(ctx)
 		defer stop()
@@ -64,7 +64,8 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 	timeout := goal.timeout
 	defer progress.show("")
 	begun := time.Now()
-	_, _ = c.request(ctx, http.MethodPost, "/api/v1/files/scan", nil) // a daemon of an earlier release lacks the route
+	scanErr := scanFiles(ctx, c)
+	isSecondScan := false
 	wasIdle := false
 	for nextNotice := firstWaitNotice; ; time.Sleep(pollInterval) {
 		st, err := c.status(ctx)
@@ -76,16 +77,26 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 			_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
 		}
 		rest := completion.Of(&st)
+		looksDone := rest.Lenient() == completion.Complete && !rest.Unknown && !rest.CannotStore
+		if scanErr != nil && looksDone && !isSecondScan {
+			// The source may only have waited for a disk, which has come back since.
+			isSecondScan = true
+			scanErr = scanFiles(ctx, c)
+			continue
+		}
+		rest.Unknown = rest.Unknown || scanErr != nil
 		verdict := goal.verdict(rest)
 		idle := verdict == completion.Complete
 		expired := timeout > 0 && time.Since(begun) > timeout
 		switch {
 		case verdict == completion.Failed, expired && !idle && rest.Lenient() == completion.Complete:
-			return "", errors.New(describeResult(&st))
+			return "", errors.New(describeEnd(&st, scanErr))
 		case idle && (wasIdle || rest.Parked == 0): // a parked record is retried just after the last delivery
-			return describeResult(&st), nil
+			return describeEnd(&st, scanErr), nil
 		case expired && len(st.MissingKeys) > 0:
 			return "", fmt.Errorf("a key is still missing after %v: see weir key list", timeout)
+		case expired && st.Stale:
+			return "", fmt.Errorf("the disk of %s still does not answer after %v: see weir status", st.DataDir, timeout)
 		case expired && !idle:
 			return "", fmt.Errorf("%s still undelivered after %v: see weir status", describeUndelivered(&st), timeout)
 		}
@@ -97,6 +108,29 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 		}
 		progress.show("waiting for " + describeUndelivered(&st))
 	}
+}
+
+// scanFiles returns nil once the status covers what the tailed files have now.
+func scanFiles(ctx context.Context, c *adminClient) error {
+	_, err := c.request(ctx, http.MethodPost, "/api/v1/files/scan", nil)
+	if refusal, ok := errors.AsType[*adminError](err); ok && refusal.isUnknownRoute() {
+		return nil // a daemon of an earlier release
+	}
+	return err
+}
+
+// describeEnd is like describeResult, unless a source may have records that the status does not show.
+func describeEnd(st *admin.Status, scanErr error) string {
+	const unknown = "the backlog is empty, but more records may be waiting: "
+	for _, c := range st.Conditions {
+		if completion.HidesRecords(c) {
+			return unknown + c.String()
+		}
+	}
+	if scanErr != nil {
+		return unknown + "the tailed files were not scanned: " + scanErr.Error()
+	}
+	return describeResult(st)
 }
 
 // progressLine is a line on a terminal that is overwritten.

@@ -1,6 +1,12 @@
 package cli
 
 import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -54,6 +60,41 @@ func TestAStrictWaitFailsUnlessEverythingArrived(t *testing.T) {
 	pushLines(t, "bad\n")
 	output(t, "drain", "wait")
 	wantFailure("everything is delivered, except 1", "--timeout", "1ms")
+}
+
+func TestAWaitThatCannotKnowDoesNotClaimSuccess(t *testing.T) {
+	for name, c := range map[string]struct {
+		scan      int
+		condition string
+		isKnown   bool
+	}{
+		"all answer":             {scan: http.StatusOK, isKnown: true},
+		"an earlier release":     {scan: http.StatusNotFound, isKnown: true},
+		"the scan fails":         {scan: http.StatusServiceUnavailable},
+		"a source stalls later":  {scan: http.StatusOK, condition: "source_stalled"},
+		"the sources cannot ack": {scan: http.StatusOK, condition: "disk_hangs"},
+	} {
+		daemon := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost {
+				w.WriteHeader(c.scan)
+			}
+			fmt.Fprintf(w, `{"conditions": [{"name": %q}]}`, c.condition)
+		}))
+		t.Cleanup(daemon.Close)
+		dial := func(context.Context, string, string) (net.Conn, error) {
+			return net.Dial("tcp", daemon.Listener.Addr().String())
+		}
+		client := &adminClient{http: http.Client{Transport: &http.Transport{DialContext: dial}}}
+		quiet := &progressLine{out: io.Discard}
+		_, err := awaitDelivery(t.Context(), client, waitGoal{strict: true, timeout: time.Nanosecond}, quiet)
+		if c.isKnown != (err == nil) {
+			t.Errorf("%s: the strict wait returned %v", name, err)
+		}
+		text, err := awaitDelivery(t.Context(), client, waitGoal{}, quiet)
+		if err != nil || c.isKnown != (text == "everything is delivered") {
+			t.Errorf("%s: the lenient wait returned %q and %v", name, text, err)
+		}
+	}
 }
 
 // terminal calls shown with each write.

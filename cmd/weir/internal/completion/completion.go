@@ -5,8 +5,10 @@
 //	a backlog, or records that were not tried    Pending    Pending    Pending
 //	records that need a missing key              Pending    Pending    Pending
 //	parked records, unfinished lines             Complete   Pending    Pending
+//	unknown, because the WAL is stalled          Complete   Pending    Pending
 //	dead letters, unreadable files or segments   Complete   Failed     Failed
 //	a loss that no operator has acknowledged     Complete   Failed     Failed
+//	unknown, because a source does not answer    Complete   Failed     Failed
 //	what an operator or an endpoint discarded    Complete   Complete   Failed
 package completion
 
@@ -37,12 +39,15 @@ type Rest struct {
 
 	Parked          int64
 	UnfinishedLines int
+	CannotStore     bool // the sources wait for the WAL, perhaps with records
 
 	Dead               int64
 	UnreadablePaths    int
 	UnreadableSegments int
 	ItemsDiscarded     uint64   // by the endpoints, since startup
 	Losses             []string // see Losses
+	// Unknown means that the figures of a source, or at exit those of the quarantine, are out of date.
+	Unknown bool
 }
 
 // Lenient is the verdict of weir drain wait without --strict. It is never Failed.
@@ -56,13 +61,13 @@ func (r Rest) Lenient() Verdict {
 
 // Strict is Complete only if everything has arrived.
 func (r Rest) Strict() Verdict {
-	mayStillArrive := r.Parked > 0 || r.UnfinishedLines > 0
+	mayStillArrive := r.Parked > 0 || r.UnfinishedLines > 0 || r.CannotStore
 	refused := r.Dead > 0 || r.ItemsDiscarded > 0
 	unreadable := r.UnreadablePaths > 0 || r.UnreadableSegments > 0
 	switch {
 	case r.Lenient() == Pending || mayStillArrive:
 		return Pending
-	case refused || unreadable || len(r.Losses) > 0:
+	case refused || unreadable || len(r.Losses) > 0 || r.Unknown:
 		return Failed
 	}
 	return Complete
@@ -113,10 +118,23 @@ func Of(st *admin.Status) Rest {
 	for _, removed := range st.RemovedSinks {
 		r.AddQueue(removed.DeadLetters, true)
 	}
-	searching := files.Starting || st.Quarantine.Rereading
+	searching := files.Starting || st.Quarantine.Rereading || st.Stale
 	holdsParked := r.Parked > 0 && slices.ContainsFunc(st.Conditions, isHeld)
+	r.CannotStore = slices.ContainsFunc(st.Conditions, stopsAllSources)
 	r.Busy = searching || holdsParked || slices.ContainsFunc(st.Sinks, deliversLetters)
+	r.Unknown = slices.ContainsFunc(st.Conditions, stopsSource)
 	return r
+}
+
+// HidesRecords reports whether c means that a source may have records which the status does not show.
+func HidesRecords(c admin.Condition) bool { return stopsSource(c) || stopsAllSources(c) }
+
+// stopsSource reports whether c keeps a source from storing, and so from counting, what it has.
+func stopsSource(c admin.Condition) bool { return c.Name == "source_stalled" }
+
+// stopsAllSources is like stopsSource for the WAL, whose stall hides those of the sources.
+func stopsAllSources(c admin.Condition) bool {
+	return c.Name == "disk_hangs" || c.Name == "commit_stalled"
 }
 
 // deliversLetters reports whether a sink is at work on its dead-letter store. The records of a refused tenant or

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/internal/units"
 )
 
@@ -23,6 +24,7 @@ const (
 	unready                     // it clears readiness
 	loss                        // it stays until it is acknowledged
 	delays                      // it explains why records wait in the log
+	stall                       // a stage stands still without an error
 
 	refusing = accepted | unready
 )
@@ -35,10 +37,13 @@ type kind struct {
 // kinds lists all conditions. Among those of one level, an answer shows the first.
 var kinds = []kind{
 	{"stopping", refusing},
+	{"disk_hangs", refusing | delivered | delays | stall},
+	{"commit_stalled", refusing | stall},
 	{"disk_full", refusing | space},
 	{"log_full", refusing | space},
 	{"backlog_full", refusing},
 	{"cannot_append", refusing},
+	{"source_stalled", accepted | stall},
 	{"source_refusing", accepted},
 	{"followed_lines_lost", accepted | loss},
 	{"followed_path", accepted},
@@ -53,6 +58,8 @@ var kinds = []kind{
 
 	{"key_missing", delivered},
 	{"over_limit", delivered | loss},
+	{"delivery_stalled", delivered | delays | stall},
+	{"dead_letters_stalled", delivered | delays | stall},
 	{"delivery_stopped", delivered | delays | unready},
 	{"paused", delivered | delays},
 	{"delivery_held", delivered | delays},
@@ -75,6 +82,7 @@ var kinds = []kind{
 	{"sink_hangs", delivered},
 	{"sink_fallback", 0},
 
+	{"housekeeper_stalled", space | stall},
 	{"filling", space},
 	{"nearly_full", space},
 	{"dead_letters_nearly_full", space},
@@ -125,7 +133,8 @@ type Facts struct {
 	ReloadError    string    // why the last reload failed, if it did
 	NeedRestart    []string  // the settings that the last successful reload could not apply
 	InvalidSecrets []string  // their settings, perhaps with an error
-	Sinks          []Sink    // like those of the status
+	Stages         stages.Report
+	Sinks          []Sink // like those of the status
 }
 
 // Sink is what is known of a sink besides its status.
@@ -166,6 +175,7 @@ func (j *judge) has(name string) bool {
 func Judge(st *admin.Status, facts Facts) {
 	j := &judge{Facts: facts, st: st, found: []admin.Condition{}}
 	j.intake()
+	j.stalls()
 	j.sources()
 	j.fleet()
 	j.followedFiles()
@@ -185,7 +195,7 @@ func Judge(st *admin.Status, facts Facts) {
 
 	st.Answers = admin.Answers{
 		Accepted:  j.answer(accepted, "Records are being accepted.", ""),
-		Delivered: j.answer(delivered, j.goodDelivery(), cmp.Or(j.slowedBySettings(), j.unreadLines(), j.LastOutage)),
+		Delivered: j.answer(delivered, j.goodDelivery(), cmp.Or(j.slowedBy(), j.unreadLines(), j.LastOutage)),
 		Space:     j.answer(space, j.goodSpace(), j.used()),
 	}
 	st.Conditions = j.found
@@ -211,7 +221,7 @@ func (j *judge) answer(question trait, text, more string) admin.Answer {
 	}
 	c := &j.found[i]
 	c.Headline = true
-	if question != accepted || !Refuses(*c) {
+	if question != accepted || !Refuses(*c) || has(*c, stall) {
 		return admin.Answer{Level: c.Level, Text: c.Fact, More: c.Remedy}
 	}
 	text = "weir has been refusing new records " + j.since(cmp.Or(j.RefusingSince, j.Now)) + "."

@@ -45,6 +45,7 @@ func waiting(records int64) string { return recordsAre(records) + " waiting" }
 
 // progress finds what keeps the sink's records from being delivered.
 func (s sinkJudge) progress() {
+	s.addWaitToForecast()
 	b := s.state.Balance
 	hung := 0
 	for i := range s.state.Shards {
@@ -134,7 +135,8 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 		level = admin.Bad
 	}
 	awaitsQuota := h != stalled && worst.Trouble == "throttled"
-	if !awaitsQuota {
+	wait := s.waitHint()
+	if !awaitsQuota && wait == "" {
 		s.state.Balance.ClearSeconds = 0 // the progress before the outage predicts nothing
 	}
 	fact := "Nothing has been delivered" + s.named("to") + " " + s.since(s.stalledSince()) + "."
@@ -143,7 +145,9 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 	}
 	remedy := "The endpoint has not answered yet. The backlog is kept; check the endpoint and the network"
 	if s.hasFailed() || causeOf(worst) != mayPass {
-		remedy = s.timeoutHint() + advice(worst)
+		remedy = sentence(wait) + s.timeoutHint() + advice(worst)
+	} else if wait != "" { // the requests in flight were accepted after the refusal
+		remedy = wait + ". The backlog is kept"
 	}
 	if worst.State == "deadletter_full" && s.st.LowSpace && s.queueHasRoom() {
 		remedy = "A record has failed, and the file system has no room for those that wait for it. Free some space, " +
@@ -194,28 +198,34 @@ func (s sinkJudge) parked() {
 			latest = d
 		}
 	}
-	s.report("parked", admin.Warn, recordsAre(n)+" parked"+s.named("at sink")+".", lastError(latest.LastError)+
-		s.timeoutHint()+"weir retries parked records by itself, and still delivers the others. See weir deadletter list")
+	s.report("parked", admin.Warn, recordsAre(n)+" parked"+s.named("at sink")+".",
+		sentence(s.waitHint())+lastError(latest.LastError)+s.timeoutHint()+
+			"weir retries parked records by itself, and still delivers the others. See weir deadletter list")
 }
 
 // behind reports that records get through, but late.
 func (s sinkJudge) behind(worst *admin.Drain) {
 	fact := fmt.Sprintf("Delivery%s is %s behind.", s.named("to"), units.RoundTime(s.age()))
 	if causeOf(worst) == needsOperator || worst.InTheWay != "" || worst.OtherStreamsWork {
-		s.report(outages[causeOf(worst)], admin.Warn, fact, advice(worst)) // only other shards or streams deliver
+		// Only other shards or streams deliver.
+		s.report(outages[causeOf(worst)], admin.Warn, fact, sentence(s.waitHint())+advice(worst))
 		return
 	}
 	why := "Records arrive faster than the endpoint accepts them, or it is slow to answer. Check the endpoint"
+	cause := sentence(cmp.Or(s.waitHint(), s.interruptionHint()))
+	if cause != "" {
+		why = "The backlog is kept"
+	}
 	if left := s.state.Balance.ClearSeconds; left > 0 {
 		why = "weir is catching up, and needs about " + units.RoundTime(seconds(left)) + " more"
 	}
 	why = cmp.Or(s.limitHint(), s.orderHint(), why+s.concurrencyHint())
 	busy, atLimit := s.busyKey(), s.spillLimit()
 	if busy != "" {
-		s.reportKey("behind", fact, busy+cmp.Or(atLimit, s.limitHint(), s.orderHint(), s.otherKeys()))
+		s.reportKey("behind", fact, cause+busy+cmp.Or(atLimit, s.limitHint(), s.orderHint(), s.otherKeys()))
 		hasFailedLately := worst.LastErrorTime != nil && s.Now.Sub(*worst.LastErrorTime) < badAfter
 		isShrinking := s.state.Balance.ClearSeconds > 0
-		if isShrinking && atLimit == "" && !hasFailedLately && !s.otherKeysAreLate() {
+		if isShrinking && atLimit == "" && cause == "" && !hasFailedLately && !s.otherKeysAreLate() {
 			s.report("busy_keys", admin.Warn, "Only busy order keys are late"+s.named("at sink")+".", s.otherKeys())
 		}
 		return
@@ -229,7 +239,7 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 	if at := worst.LastErrorTime; at != nil && s.Now.Sub(*at) < badAfter {
 		why = lastError(worst.LastError) + why
 	}
-	s.report("behind", admin.Warn, fact, s.timeoutHint()+why)
+	s.report("behind", admin.Warn, fact, cause+s.timeoutHint()+why)
 }
 
 // limitHint names the rate limits of a sink whose records wait, or returns "".
@@ -258,9 +268,9 @@ func (j *judge) sinks() (all []sinkJudge) {
 	return all
 }
 
-func (j *judge) slowedBySettings() (hint string) {
+func (j *judge) slowedBy() (hint string) {
 	for _, s := range j.sinks() {
-		hint = cmp.Or(hint, s.limitHint(), s.orderHint())
+		hint = cmp.Or(hint, s.waitHint(), s.limitHint(), s.orderHint())
 	}
 	return hint
 }
@@ -275,6 +285,8 @@ func (j *judge) goodDelivery() string {
 		complete = complete && b.Delivered == b.Stored && !s.Losses.Uncounted
 	}
 	switch {
+	case !underWay && (j.st.Stale || j.has("source_stalled")):
+		return "The backlog is empty."
 	case underWay:
 		return "Records are being delivered."
 	case files.Remainder() != "":

@@ -81,7 +81,7 @@ func logBegin(log *slog.Logger, s subject, c admin.Condition) {
 	if c.Level == admin.Bad {
 		level = slog.LevelError
 	}
-	if Refuses(c) {
+	if Refuses(c) && !has(c, stall) {
 		message = "refusing new records"
 	}
 	if c.Personal {

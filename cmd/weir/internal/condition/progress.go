@@ -5,14 +5,18 @@ import (
 	"time"
 )
 
-// The health of delivery follows from two facts: when the endpoint last accepted a record, and how old the oldest
-// waiting record is. The drain's state only selects the name and the advice of a condition.
+// The health of a stage follows from two facts: when it last finished some work, and how long its work has waited. Its
+// own state only selects the name and the advice of a condition.
 //
-//	records wait, and                                               health   level
-//	none was accepted for badAfter, although one was due            stalled  red
-//	none was accepted for failingAfter, and an attempt has failed   failing  yellow
-//	the oldest has been due for lateAfter                           late     yellow
-//	otherwise                                                       timely   green
+//	stage      work waits, and                                                  health   level
+//	any        none has finished for its stages.Kind.Limit, without a reason    stalled  red
+//	delivery   none was accepted for badAfter, although one was due             stalled  red
+//	delivery   none was accepted for failingAfter, and an attempt has failed    failing  yellow
+//	delivery   the oldest record has been due for lateAfter                     late     yellow
+//	any        otherwise                                                        timely   green
+//
+// A stages.Watch measures the first row, because spool needs it too, and stalls.go has its words. The other rows judge
+// the endpoint, so they leave out the time in which weir itself could not deliver.
 type health uint8
 
 const (
@@ -68,15 +72,20 @@ func (s sinkJudge) health(throttled bool) health {
 	if throttled && backlogHasMoved {
 		patience += quotaWindow
 	}
+	if r := s.state.Requests; r.InFlight > 0 && !s.hasFailed() { // a handler may always take longer
+		patience = max(patience, 2*seconds(r.RecentSeconds))
+	}
+	withoutAcceptance := s.Now.Sub(s.stalledSince()) - s.interruptedSince(s.stalledSince())
+	overdue := s.lag() - s.interruptedSince(s.Now.Add(-s.lag()))
 	pausedByLimit := len(s.RateLimits) > 0 && !s.hasFailed() // a low limit allows pauses of any length
 	switch {
 	case s.state.Balance.Waiting == 0:
 		return timely
-	case s.Now.Sub(s.stalledSince()) >= patience && !pausedByLimit:
+	case withoutAcceptance >= patience && !pausedByLimit:
 		return stalled
 	case s.hasFailed() && s.Now.Sub(s.lastAccepted()) >= failingAfter:
 		return failing
-	case s.lag() >= lateAfter:
+	case overdue >= lateAfter:
 		return late
 	}
 	return timely

@@ -46,3 +46,35 @@ func (s sinkJudge) concurrencyHint() string {
 	}
 	return ""
 }
+
+// waitHint describes a pause that the endpoint has asked for, or returns "".
+func (s sinkJudge) waitHint() string {
+	r := s.state.Requests
+	if r.WaitUntil == nil || s.state.Balance.Waiting+s.state.Balance.Parked == 0 {
+		return ""
+	}
+	layout := "15:04"
+	if r.WaitUntil.Sub(s.Now) < time.Minute {
+		layout = time.TimeOnly
+	}
+	hint := "The endpoint" + s.named("of") + " asked weir to wait until " + r.WaitUntil.Format(layout)
+	if r.WaitStatus != 0 {
+		hint += fmt.Sprintf(" (%d)", r.WaitStatus)
+	}
+	return hint
+}
+
+// addWaitToForecast adds the rest of that pause to the time that the backlog needs, if that is known.
+func (s sinkJudge) addWaitToForecast() {
+	if until := s.state.Requests.WaitUntil; until != nil && s.state.Balance.ClearSeconds > 0 {
+		s.state.Balance.ClearSeconds += max(until.Sub(s.Now), 0).Seconds()
+	}
+}
+
+// sentence ends a text with a period and a space, unless it is empty.
+func sentence(text string) string {
+	if text == "" {
+		return ""
+	}
+	return text + ". "
+}

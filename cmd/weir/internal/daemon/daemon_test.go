@@ -136,7 +136,7 @@ func TestOldestAge(t *testing.T) {
 		},
 		"failed": {hour, drain.ShardStats{State: drain.Failed}, time.Hour, 2 * time.Hour},
 	} {
-		if got := oldestAge(tc.w, tc.d, 200*time.Millisecond); got < tc.min || got > tc.max {
+		if got := oldestAge(tc.w, tc.d, 200*time.Millisecond, 0); got < tc.min || got > tc.max {
 			t.Errorf("%s: %v, want between %v and %v", name, got, tc.min, tc.max)
 		}
 	}

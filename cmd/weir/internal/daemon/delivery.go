@@ -13,6 +13,7 @@ import (
 type delivery struct {
 	*engine.Delivery
 	waiting   waitingTrend
+	arrivals  arrivals
 	overLimit chan struct{} // capacity 1; signaled when the backlog is over its limit
 	sentJSON  atomic.Bool   // without a configured Content-Type
 

@@ -128,6 +128,9 @@ func (sd *shutdown) logStopped(r remains) {
 	if len(r.Losses) > 0 {
 		attrs = append(attrs, "losses", strings.Join(r.Losses, ","))
 	}
+	if r.Unknown {
+		attrs = append(attrs, "counts_incomplete", true)
+	}
 	level := slog.LevelInfo
 	switch cfg := sd.settings.config(); {
 	case r.any() && cfg.FailIfUndelivered:

@@ -13,13 +13,14 @@ import (
 )
 
 // judge adds the balances to st, gathers the other facts that package condition needs, and logs its findings.
-func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quarantineState, owner bool) {
+func (rp *reporter) judge(st *admin.Status, cfg *config.Config, disk diskFacts, owner bool) {
 	now := time.Now()
 	facts := condition.Facts{
-		Now: now, RefusingSince: rp.journal.RefusingSince(), LastDamage: quarantined.lastDamage,
+		Now: now, RefusingSince: rp.journal.RefusingSince(), LastDamage: disk.quarantined.lastDamage,
 		Growth: rp.trend.growth(st.UsedBytes, now), MinFree: cfg.WAB.MinFreeBytes,
 		LetterGrowth: rp.trend.letterGrowth(st.LetterFileBytes(), now),
 	}
+	facts.Stages = rp.storage.engine.Watch.Report(now)
 	facts.SendersRefused = rp.turnedAway.recent(sendersRefused(st), now) > 0
 	facts.ReloadError, facts.NeedRestart = rp.settings.lastReload(owner)
 	facts.InvalidSecrets = describeInvalid(rp.reloader.secrets.Invalid(), owner)
@@ -34,13 +35,15 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, quarantined quar
 		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: rp.sinks.holdOf(s.Name)}
 		sink.FreshFirst = cfg.DrainOf(s).FreshFirst
 		sink.RequestSettings = requestSettings(cfg, s)
-		sink.SpillRoom = v.describeSpillRoom(state)
+		if room, isKnown := disk.spillRooms[s.Name]; isKnown {
+			sink.SpillRoom = describeSpillRoom(state, room.bytes, room.limit)
+		}
 		if s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 {
 			sink.BacklogRoom = s.MaxBacklogBytes - state.BacklogBytes
 			sink.BacklogGrowth = rp.trend.backlogGrowth(state, now)
 		}
 		sink.Progress = rp.progressOf(v, state, cfg.DrainOf(s).Linger, now)
-		state.Balance, sink.Losses = v.Account.Balance(quarantined.skipped)
+		state.Balance, sink.Losses = v.Account.Balance(disk.quarantined.skipped)
 		if !state.Balance.Estimated {
 			sample := waitingSample{at: now, records: state.Balance.Waiting, lettersAccepted: v.Account.LettersAccepted()}
 			if state.Spill != nil {

@@ -60,12 +60,10 @@ func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, spille
 
 // describeSpillRoom names the limit that keeps busy keys from spilling, if one does. Otherwise it returns how much more
 // disk space the spill can take, if there is one.
-func (v *delivery) describeSpillRoom(st *admin.SinkState) (fileBytes int64) {
+func describeSpillRoom(st *admin.SinkState, room int64, limit string) (fileBytes int64) {
 	if st.OrderKeys == nil {
 		return 0
 	}
-	current := v.State().Drain
-	room, limit := current.SpillRoom()
 	if room == 0 {
 		st.OrderKeys.SpillLimit = limit
 	}

@@ -9,6 +9,9 @@ import (
 )
 
 func requestsStatus(r drain.RequestStats) admin.Requests {
+	if r.WaitUntil.IsZero() {
+		r.WaitStatus = 0
+	}
 	return admin.Requests{
 		InFlight:      r.InFlight,
 		Limit:         r.Limit,
@@ -17,6 +20,8 @@ func requestsStatus(r drain.RequestStats) admin.Requests {
 		RecentSeconds: r.Recent.Seconds(),
 		Timeouts:      r.Timeouts,
 		LastTimeout:   timeOrNil(r.LastTimeout),
+		WaitUntil:     timeOrNil(r.WaitUntil),
+		WaitStatus:    r.WaitStatus,
 	}
 }
 

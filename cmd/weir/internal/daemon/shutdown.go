@@ -65,9 +65,10 @@ func (sd *shutdown) stop(limit context.Context, drained <-chan error) (left rema
 		sd.log.Warn("a delivery did not finish in time; it will be retried at the next start")
 	}
 	// The quarantine comes first, because its records move to the dead letters.
-	quarantined := sd.storage.quarantined.unreadable(limit, sd.storage.data)
+	quarantined, isCounted := sd.storage.quarantined.unreadable(limit, sd.storage.data)
 	left = sd.remaining()
 	left.UnreadableSegments = quarantined
+	left.Unknown = !isCounted || sd.inputs.sources.FilesAreUnknown()
 	err = errors.Join(err, sd.outside.admin.Shutdown(limit))
 	if sd.outside.stopMetrics != nil {
 		if err := sd.outside.stopMetrics(limit); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
@@ -29,6 +30,7 @@ func (ins *inputs) openSources(cfg config.Config, accepts func() bool) error {
 		Log: ins.storage.wab, Data: ins.storage.data, Logger: ins.log, Unlimited: ins.unlimited, Socket: cfg.Socket.Path,
 		FileLost: func() { ins.sinks.deliveries[0].Account.Count(tally.Files, 1) },
 		Accepts:  accepts,
+		Watch:    ins.storage.engine.Watch,
 	}
 	for _, sink := range cfg.AllSinks() {
 		if sink.Type == "file" {
@@ -84,6 +86,8 @@ func (ins *inputs) openSocket(cfg config.Config) (err error) {
 	if ins.ingest, err = ingest.New(ins.ingestConfig(cfg), appenders); err != nil {
 		return err
 	}
+	// The producers of listener.tls share this stage.
+	ins.storage.engine.Watch.Add(stages.ID{Kind: stages.Source, Name: intake.Socket}, ins.ingest.Work)
 	ins.sources.TimeLike(ins.answerTimes())
 	return ins.sources.OpenTLS(cfg.TLS, ins.ingest)
 }

@@ -3,10 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
-	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -18,14 +15,10 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
-	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/histogram"
-	"github.com/weir-agent/weir/internal/storage/wallog"
+	"github.com/weir-agent/weir/internal/nonblock"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/quarantine"
-	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // mapSegments limits the length of a shard's segment map.
@@ -44,6 +37,7 @@ type reporter struct {
 
 	version, commit string
 	unreadConfig    string
+	disk            nonblock.Value[diskFacts]
 	trend           trend
 	refused         refusals
 	turnedAway      refusals // the records and requests of senders, without the lines of tailed files
@@ -60,9 +54,6 @@ func (rp *reporter) Status(owner bool) admin.Status {
 		UsedBytes: rp.storage.wab.UsedBytes(), MaxBytes: rp.storage.wab.MaxBytes(), LowSpace: rp.storage.wab.LowSpace(),
 		Producers: rp.inputs.producers(), Replays: rp.replays.List(),
 	}
-	if owner && cfg.File != "" {
-		st.ConfigFile, _ = filepath.Abs(cfg.File) // empty if the working directory is gone
-	}
 	rp.inputs.sources.Describe(&st)
 	if period := rp.retainer.retention(&cfg); period > 0 {
 		bytes, since := rp.storage.wab.Retained()
@@ -73,17 +64,20 @@ func (rp *reporter) Status(owner bool) admin.Status {
 		}
 	}
 	st.FileSystem = rp.storage.describeFileSystem()
-	// Both stay 0 if the file system does not report them.
-	st.FreeBytes, st.DiskBytes, _ = rp.storage.data.Space()
 	// Records move from the log to quarantine and to dead letters. Looking in that order misses none.
 	var logs []wab.Stats
 	for _, s := range rp.storage.wab.Shards() {
 		logs = append(logs, s.Stats())
 	}
-	reread := rp.storage.engine.HasReclaimed()
-	quarantined := rp.storage.quarantined.get(rp.storage.data)
-	st.Quarantine = quarantined.Quarantine
-	st.Quarantine.Rereading = !reread && quarantined.Unreadable > 0
+	disk, isCurrent := rp.disk.Get(rp.readDisk)
+	st.Stale = !isCurrent
+	st.FreeBytes = disk.free
+	st.DiskBytes = disk.total
+	st.Quarantine = disk.quarantined.Quarantine
+	st.Quarantine.Rereading = !disk.hasReread && disk.quarantined.Unreadable > 0
+	if owner {
+		st.ConfigFile = disk.configFile
+	}
 	st.MissingKeys = rp.keyStore.missingKeys()
 	for _, store := range rp.sinks.removed {
 		if letters := account.OfRemoved(store.Store).Queue(); letters.Records > 0 {
@@ -154,7 +148,7 @@ func (rp *reporter) Status(owner bool) admin.Status {
 	st.RefusedLately = rp.refused.recent(refused, time.Now())
 	st.LowSpace = st.LowSpace || refusesForSegmentSpace(&st)
 	st.Full = isFull(&st, int64(cfg.Socket.MaxPayloadBytes))
-	rp.judge(&st, &cfg, quarantined, owner)
+	rp.judge(&st, &cfg, disk, owner)
 	return st
 }
 
@@ -196,8 +190,9 @@ func (v *delivery) status(left account.Undelivered, linger time.Duration, owner 
 			BacklogRecords: backlog.Records, BacklogBytes: backlog.Bytes, SpilledRecords: backlog.Spilled,
 			Drain: drainStatus(dr, keyed),
 		}
+		storedFor := v.arrivals.observe(w, time.Now())
 		if backlog.InLog {
-			sh.OldestAgeSeconds = max(0, oldestAge(w, dr, linger).Seconds())
+			sh.OldestAgeSeconds = max(0, oldestAge(w, dr, linger, storedFor).Seconds())
 		}
 		if backlog.Spilled > 0 {
 			sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, spilledAge(oldestSpilled, st.OrderKeys))
@@ -235,66 +230,6 @@ func addLetters(sum *admin.DeadLetters, one admin.DeadLetters) {
 	sum.FileBytes += one.FileBytes
 }
 
-// quarantineState is what the quarantine holds.
-type quarantineState struct {
-	admin.Quarantine
-	skipped    []segfile.Damage // records that may yet be read
-	lastDamage time.Time        // when the newest real damage was found
-}
-
-// quarantineCache caches that, until the names of the files change.
-type quarantineCache struct {
-	mu    sync.Mutex
-	files uint64 // their fingerprint
-	held  quarantineState
-}
-
-// unreadable counts the segments with undelivered records. It returns 0 if the disk hangs until ctx is done.
-func (k *quarantineCache) unreadable(ctx context.Context, data *vfs.Dir) int {
-	count := make(chan int, 1)
-	go func() { count <- k.get(data).Unreadable }()
-	select {
-	case n := <-count:
-		return n
-	case <-ctx.Done():
-		return 0
-	}
-}
-
-func (k *quarantineCache) get(data *vfs.Dir) quarantineState {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	files, _ := data.ReadDir(quarantine.Dir) // List reports the error
-	if datadir.Fingerprint(files) == k.files {
-		return k.held
-	}
-	all, err := quarantine.List(data)
-	if err != nil {
-		return k.held // the next call retries
-	}
-	unreadable := map[string]bool{} // by address, without the suffix
-	k.files, k.held = datadir.Fingerprint(files), quarantineState{Quarantine: admin.Quarantine{Reports: len(all)}}
-	for _, q := range all {
-		k.held.Kept += q.Kept
-		switch {
-		case wallog.Torn(q.Damage):
-			k.held.Torn++
-		case q.Unreadable:
-			k.held.skipped = append(k.held.skipped, q.Damage)
-			unreadable[strings.TrimSuffix(q.Segment, segfile.SealedSuffix)] = true
-		case q.Found.After(k.held.lastDamage):
-			k.held.lastDamage = q.Found
-		}
-	}
-	for _, f := range files {
-		if flat, ok := strings.CutSuffix(f.Name, ".segment"); ok {
-			unreadable[strings.Replace(flat, "-", "/", 1)] = true
-		}
-	}
-	k.held.Unreadable = len(unreadable)
-	return k.held
-}
-
 func segmentStatus(seg wab.SegmentState) admin.Segment {
 	out := admin.Segment{
 		Number: seg.Number, State: "closed", Bytes: seg.Bytes, Size: seg.Size,
@@ -309,19 +244,6 @@ func segmentStatus(seg wab.SegmentState) admin.Segment {
 		out.State = "sealed"
 	}
 	return out
-}
-
-// oldestAge returns the age of the oldest undelivered record. The drain knows it exactly for
-// records it has read. Otherwise the log provides an estimate, which is capped at linger if the
-// drain is merely waiting for a batch to fill.
-func oldestAge(w wab.Stats, dr drain.ShardStats, linger time.Duration) time.Duration {
-	if !dr.Oldest.IsZero() {
-		return time.Since(dr.Oldest)
-	}
-	if dr.State > drain.Delivering || len(w.Faults) > 0 {
-		return time.Since(w.Oldest)
-	}
-	return min(time.Since(w.Oldest), linger)
 }
 
 func shardStatus(w wab.Stats) admin.Shard {

@@ -105,6 +105,15 @@ func (t *trend) backlogGrowth(sink *admin.SinkState, now time.Time) float64 {
 
 // sample adds the activity since the previous sample to the history.
 func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
+	s, ok := t.measure(st, failing, now)
+	if !ok {
+		return nil
+	}
+	return t.history.Add(now, s) // without the lock, which the status needs
+}
+
+// measure returns the activity since its previous call, or false if there was none.
+func (t *trend) measure(st *admin.Status, failing bool, now time.Time) (history.Sample, bool) {
 	c := sampleTotals{at: now, acks: st.Producers.AckBuckets}
 	for _, sh := range st.Shards {
 		c.accepted += sh.AppendedRecords
@@ -133,7 +142,7 @@ func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
 	switch took := now.Sub(t.last.at).Seconds(); {
 	case t.last.at.IsZero():
 		t.last = c // a rate needs two samples
-		return nil
+		return s, false
 	case took > 0:
 		s[history.Accepted] = float32(float64(c.accepted-t.last.accepted) / took)
 		s[history.Delivered] = float32(float64(c.delivered-t.last.delivered) / took)
@@ -154,7 +163,7 @@ func (t *trend) sample(st *admin.Status, failing bool, now time.Time) error {
 	}
 	s[history.State] = float32(state)
 	t.last, t.started = c, true
-	return t.history.Add(now, s)
+	return s, true
 }
 
 // quantile returns the q-quantile of the observations between two snapshots, as a bucket bound in

@@ -77,14 +77,16 @@ type Sample [values]float32
 
 // History holds the samples. It is safe for concurrent use.
 type History struct {
-	mu   sync.Mutex
-	ring []Sample
-	at   []uint32 // time / Step for each slot; 0 if empty
-	file vfs.File // nil if it could not be opened
+	writing sync.Mutex // held during I/O, so no reader takes it
+	file    vfs.File   // nil if it could not be opened
 	// versioned is set once the file has its version.
 	versioned bool
 	latest    Sample
 	unwritten []int64 // slots that the file lacks
+
+	mu   sync.Mutex // a change takes both locks
+	ring []Sample
+	at   []uint32 // time / Step for each slot; 0 if empty
 	// lastFailing is time / Step of the newest sample with Failing. Each status asks for it.
 	lastFailing uint32
 }
@@ -148,9 +150,11 @@ func (h *History) put(at uint32, s Sample) {
 func (h *History) Add(now time.Time, s Sample) error {
 	at := uint32(now.Unix() / int64(Step/time.Second))
 	i := int64(at) % slots
+	h.writing.Lock()
+	defer h.writing.Unlock()
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	h.put(at, s)
+	h.mu.Unlock()
 	h.unwritten = append(h.unwritten, i)
 	repeats := s == h.latest && int(s[State])&^Queued == 0 // an outage must be known after a crash
 	h.latest = s
@@ -246,8 +250,8 @@ func (h *History) LastOutage(now time.Time) (from, to time.Time) {
 
 // Close closes the file.
 func (h *History) Close() error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
+	h.writing.Lock()
+	defer h.writing.Unlock()
 	if h.file == nil {
 		return nil
 	}

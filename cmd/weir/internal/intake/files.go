@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sources/filesource"
 )
@@ -57,6 +58,7 @@ func (i *Intake) followFiles(inputs []filesource.Input) (err error) {
 		return err
 	}
 	for _, in := range inputs {
+		i.Watch.Add(stages.ID{Kind: stages.Source, Name: in.Name}, i.files.Work) // one goroutine reads for all
 		log.Info("following files", "paths", fmt.Sprint(in.Options.Paths), "source", in.Name)
 	}
 	return nil
@@ -123,6 +125,14 @@ func (i *Intake) UnreadFiles() (bytes int64, unreadable int) {
 	}
 	s := i.files.Stats()
 	return s.UnreadBytes, s.Unreadable
+}
+
+// FilesAreUnknown reports, after StopFiles, whether UnreadFiles may be out of date although FinishFiles was called.
+func (i *Intake) FilesAreUnknown() bool {
+	if i.files == nil || !i.filesRun.finishing {
+		return false
+	}
+	return i.ReadsFiles() || !i.files.Stats().Scanned
 }
 
 // ScanFiles implements admin.Options.ScanFiles.

@@ -51,7 +51,7 @@ func openHub(h host, o weidasource.Options) (opened, error) {
 	i.hubs = append(i.hubs, hub{name: h.Name, consumes: o.URL != "", Source: s})
 	i.Logger.Info("accepting records over weida", "url", strings.Join(s.URLs(), ","), "key", s.Key(), "source", h.Name)
 	listen := cmp.Or(strings.Join(slices.Concat(o.Listen, o.WebListen), " "), "a queue")
-	return opened{source: s, listen: listen, count: func(st *admin.SourceState) {
+	return opened{source: s, listen: listen, work: s.Work, count: func(st *admin.SourceState) {
 		n := s.Stats()
 		st.Records = n.Records
 		st.HTTPSource = admin.HTTPSource{Connections: n.Connections, Stored: n.Stored, Refused: n.Refused, Busy: n.Postponed}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/tlssource"
@@ -43,6 +44,7 @@ type Environment struct {
 	Log    *wab.Log
 	Data   vfs.FS
 	Socket string // the path of the producers' socket
+	Watch  *stages.Watch
 	Logger *slog.Logger
 	// Unlimited has no rate limit. It is for a hub's refused keys, which the hub limits by key.
 	Unlimited *slog.Logger
@@ -87,6 +89,7 @@ type opened struct {
 	source sources.Source           // nil if it is a part of another
 	listen string                   // where its records come from, for the status
 	count  func(*admin.SourceState) // fills in its counters; may be nil
+	work   func() stages.Work       // shows whether it advances
 }
 
 // Open opens the sources. Clients can connect once it returns, and are served once Run is called.
@@ -104,6 +107,7 @@ func (i *Intake) Open(env Environment, all []Source) error {
 		}
 		if s.source != nil {
 			i.add(e, s)
+			i.Watch.Add(stages.ID{Kind: stages.Source, Name: in.Name}, s.work)
 		}
 	}
 	return i.followFiles(i.fileInputs)

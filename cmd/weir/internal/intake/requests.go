@@ -54,7 +54,7 @@ func (h host) connect(o *httpsource.Options) {
 func (h host) openedServer(server *httpsource.Source, moreAddresses ...string) opened {
 	listen := strings.Join(slices.Concat([]string{server.Addr().String()}, moreAddresses), " ")
 	h.intake.Logger.Info("accepting "+strings.ToUpper(h.Type)+" requests", "listen", listen, "source", h.Name)
-	return opened{source: server, listen: listen, count: func(st *admin.SourceState) {
+	return opened{source: server, listen: listen, work: server.Work, count: func(st *admin.SourceState) {
 		s := server.Stats()
 		st.Records = s.Records
 		st.HTTPSource = admin.HTTPSource{

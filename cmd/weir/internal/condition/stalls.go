@@ -1,0 +1,120 @@
+package condition
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/sinks"
+)
+
+const (
+	checkDisk = "Acked records are safe, and weir continues once the disk answers. Check the device or the mount, " +
+		"and the kernel's log"
+	restartWeir = "No error, pause or limit explains this. Send weir SIGQUIT, so that it prints its stacks for a bug " +
+		"report, and start it again"
+)
+
+// stalls reports the stages that stand still.
+func (j *judge) stalls() {
+	for _, s := range j.Stages.Stalls {
+		isSecondOperation := s.Kind == stages.Disk && j.has("disk_hangs")
+		if s.Lasts() && !isSecondOperation {
+			j.add(j.describeStall(s))
+		}
+	}
+	// The alert rules of earlier releases know only this name. They relied on the scrape hanging too.
+	if j.has("disk_hangs") && !j.has("cannot_append") {
+		j.add(admin.Condition{
+			Name: "cannot_append", Level: admin.Bad, Fact: "Pushes get no ack.", Remedy: "They wait for the disk",
+		})
+	}
+}
+
+func (j *judge) describeStall(s stages.Stall) admin.Condition {
+	c := admin.Condition{Level: admin.Bad, Remedy: restartWeir}
+	since := j.since(s.From)
+	switch s.Kind {
+	case stages.Disk:
+		c.Name = "disk_hangs"
+		c.Fact = fmt.Sprintf("The disk of %s hangs: no %s has returned %s.", j.st.DataDir, s.Name, since)
+		c.Remedy = checkDisk
+	case stages.DiskRead: // pushes may still work
+		c.Name = "read_failing"
+		c.Fact = fmt.Sprintf("The disk of %s hangs: no read has returned %s.", j.st.DataDir, since)
+		c.Remedy = checkDisk
+	case stages.Commit:
+		c.Name = "commit_stalled"
+		c.Fact = fmt.Sprintf("The commit of shard %d is stalled: pushes have been waiting %s.", s.Shard, since)
+	case stages.Housekeeper:
+		c.Name = "housekeeper_stalled"
+		c.Fact = fmt.Sprintf("The housekeeper of shard %d is stalled: it has freed no space %s.", s.Shard, since)
+	case stages.Source:
+		c.Name = "source_stalled"
+		c.Source = s.Name
+		c.Fact = fmt.Sprintf("Source %s is stalled: it has stored nothing %s.", s.Name, since)
+		if s.Subject != "" {
+			c.Remedy = "A call for " + sinks.CleanReason(s.Subject) + " has not returned, and no file is tailed " +
+				"meanwhile. Check that mount and its server"
+		}
+	case stages.Drain:
+		c.Name = "delivery_stalled"
+		c.Sink = s.Name
+		c.Fact = fmt.Sprintf("The drain of sink %s is stalled: it has sent nothing from shard %d %s.", s.Name, s.Shard,
+			since)
+	default:
+		c.Name = "dead_letters_stalled"
+		c.Sink = s.Name
+		c.Fact = fmt.Sprintf("The dead-letter queue of sink %s is stalled: it has sent nothing %s.", s.Name, since)
+	}
+	return c
+}
+
+// interruption is a time in which weir could not deliver, whatever the endpoint did.
+type interruption struct {
+	stages.Period
+	cause string
+}
+
+// lastInterruption returns the zero value if the sink has had none. One that lasts ends now.
+func (s sinkJudge) lastInterruption() interruption {
+	last := interruption{s.Stages.Suspended, "weir was suspended"}
+	for _, stall := range s.Stages.Stalls {
+		next := interruption{stall.Period, "The disk hung"}
+		delivers := stall.Kind == stages.Drain || stall.Kind == stages.DLQWorker
+		switch {
+		case delivers && stall.Name == s.state.Name:
+			next.cause = "Delivery was stalled"
+		case !stall.Kind.Stops(stages.Drain):
+			continue
+		}
+		if stall.Lasts() {
+			next.To = s.Now
+		}
+		endsLater := next.To.After(last.To)
+		isLonger := next.To.Equal(last.To) && next.From.Before(last.From)
+		if endsLater || isLonger {
+			last = next
+		}
+	}
+	return last
+}
+
+// interruptedSince returns the part of the time since t for which the endpoint is not to blame.
+func (s sinkJudge) interruptedSince(t time.Time) time.Duration {
+	last := s.lastInterruption()
+	if !last.To.After(t) {
+		return 0
+	}
+	return min(last.To.Sub(t), last.To.Sub(last.From))
+}
+
+// interruptionHint explains a delay that is mostly due to an interruption, or returns "".
+func (s sinkJudge) interruptionHint() string {
+	if s.interruptedSince(s.Now.Add(-s.lag())) < s.lag()/2 {
+		return ""
+	}
+	last := s.lastInterruption()
+	return fmt.Sprintf("%s from %s to %s", last.cause, last.From.Format("15:04"), last.To.Format("15:04"))
+}

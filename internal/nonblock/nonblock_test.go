@@ -1,0 +1,63 @@
+package nonblock
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestAReadThatHangsGivesTheLastResultUntilItReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var v Value[int]
+		disk := make(chan int, 1)
+		want := func(result int, isCurrent bool) {
+			t.Helper()
+			if got, current := v.Get(func() int { return <-disk }); got != result || current != isCurrent {
+				t.Fatalf("got %d, %t; want %d, %t", got, current, result, isCurrent)
+			}
+		}
+		disk <- 1
+		want(1, true)
+		begun := time.Now()
+		for range 100 {
+			want(1, false)
+		}
+		if waited := time.Since(begun); waited != readWait {
+			t.Errorf("the callers waited %v in all", waited)
+		}
+		disk <- 2
+		synctest.Wait()
+		disk <- 3
+		want(3, true)
+	})
+}
+
+func TestAnOutputThatHangsStopsNoCallerAndLosesNoLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lines = 100
+		in, out := io.Pipe()
+		log, flush := Logger(slog.New(slog.NewTextHandler(out, nil)))
+		begun := time.Now()
+		for i := range lines {
+			log.With("line", i).Info("")
+		}
+		if waited := time.Since(begun); waited != logWait {
+			t.Errorf("the callers waited %v in all", waited)
+		}
+		go func() {
+			flush()
+			out.Close()
+		}()
+		written := bufio.NewScanner(in)
+		for i := range lines {
+			if !written.Scan() || !strings.HasSuffix(written.Text(), fmt.Sprint("line=", i)) {
+				t.Fatalf("line %d is %q", i, written.Text())
+			}
+		}
+	})
+}
