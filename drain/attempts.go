@@ -53,7 +53,7 @@ func (a *attempts) finish(p *subBatch, v send.Result) (forPace pace.Failure) {
 			a.pacer.Fits(size, v.Ended)
 		}
 	}
-	left := []*subBatch{p.part(p.Pick(v.Untried))}
+	left := untriedParts(p, v)
 	if len(v.Isolated) > 0 {
 		left = append(left, p.toStore(v.Isolated, v, deadletter.Dead))
 		forPace = pace.BadRecord
@@ -68,6 +68,20 @@ func (a *attempts) finish(p *subBatch, v send.Result) (forPace pace.Failure) {
 		a.pending.enqueue(rest)
 	}
 	return forPace
+}
+
+// untriedParts returns the sub-batches for the records of p that have no outcome.
+func untriedParts(p *subBatch, v send.Result) []*subBatch {
+	if v.Deferred == nil {
+		return []*subBatch{p.part(p.Pick(v.Untried))}
+	}
+	deferred, rest := v.Untried[:1], p.part(p.Pick(v.Untried[1:]))
+	if !v.Deferred.Parks() {
+		return []*subBatch{p.part(p.Pick(deferred)), rest}
+	}
+	parked := p.toStore(deferred, v, deadletter.Failed)
+	parked.notBefore = v.Deferred.ParkUntil
+	return []*subBatch{parked, rest}
 }
 
 // accepted acknowledges the records of p that were delivered. passing is as in lane.Lane.Accepted.

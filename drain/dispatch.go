@@ -83,6 +83,10 @@ func (d *dispatcher) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 		n = p.Fitting(limit)
 	}
 	call := p.Slice(0, n)
+	if i := l.IndexOfProbe(call); i >= 0 {
+		d.leaveToProbe(p, i, now)
+		return time.Time{}, true
+	}
 	kind, changesAt := l.CallKind(d.isOnlyShard, now)
 	permit, again := d.loop.Permit(l.ID().ForKey(order.Majority(call.Keys)), kind, call.Size(), now)
 	if permit == nil {
@@ -97,6 +101,16 @@ func (d *dispatcher) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 	d.attempts.start(p, permit, d.attempts.finish)
 	d.freshTurns.started(p, outbox.all, now)
 	return time.Time{}, true
+}
+
+// leaveToProbe lets record i of p rest, because its lane has gone on while a slow probe has a copy of it.
+func (d *dispatcher) leaveToProbe(p *subBatch, i int, now time.Time) {
+	if p.Len() == 1 {
+		p.notBefore = now.Add(hangLook)
+		return
+	}
+	head, tail := p.split(max(i, 1))
+	d.pending.outbox.replace(p, head, tail)
 }
 
 // waitsForEarlier reports whether p would overtake a record that it must not.

@@ -15,3 +15,17 @@ func WithOwnProcess(ctx context.Context) context.Context {
 
 // OwnsProcess reports whether ctx comes from WithOwnProcess.
 func OwnsProcess(ctx context.Context) bool { return ctx.Value(ownProcessKey{}) != nil }
+
+type cutoffKey struct{}
+
+// WithCutoff returns a context for a drain whose stop cancels its calls once cutoff is closed, instead of after nine
+// tenths of Options.StopTimeout. They then have the last tenth to return.
+func WithCutoff(ctx context.Context, cutoff <-chan struct{}) context.Context {
+	return context.WithValue(ctx, cutoffKey{}, cutoff)
+}
+
+// Cutoff returns the channel of WithCutoff, or nil.
+func Cutoff(ctx context.Context) <-chan struct{} {
+	cutoff, _ := ctx.Value(cutoffKey{}).(<-chan struct{})
+	return cutoff
+}

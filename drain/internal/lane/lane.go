@@ -70,8 +70,8 @@ func (l *Lane) KeepsFailing() bool {
 // Ask reports whether the lane may start a call other than a probe. If not, it returns when to ask again, or the zero
 // time if only an event can help.
 func (l *Lane) Ask(now time.Time) (again time.Time, ok bool) {
-	if l.probe.phase() != NoProbe {
-		return time.Time{}, false
+	if until, blocks := l.probe.blocks(now); blocks {
+		return until, false
 	}
 	return l.backoff.Ask(now)
 }
@@ -111,7 +111,7 @@ func (l *Lane) CallSize(h blame.History) pace.Size {
 // CallStarted notes a call for the loaded probe if there is one, and otherwise for records with that history.
 func (l *Lane) CallStarted(permit *pace.Permit, h blame.History) {
 	if l.probe.phase() == ProbeLoaded {
-		l.probe.sent()
+		l.probe.sent(permit)
 	} else {
 		l.suspectLast = h.Suspect
 	}

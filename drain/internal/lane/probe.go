@@ -1,6 +1,7 @@
 package lane
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/blame"
@@ -65,10 +66,19 @@ func (l *Lane) LoadedProbe(now time.Time) (probe source.List, kind pace.Kind, ag
 	return l.probe.loaded, pace.Delivery, time.Time{}
 }
 
+// IndexOfProbe returns the index of the record whose copy is in flight as a probe, or -1.
+func (l *Lane) IndexOfProbe(records source.List) int {
+	if l.probe.permit == nil {
+		return -1
+	}
+	return slices.IndexFunc(records.Spans, func(span wab.Range) bool { return span.From == l.probe.position })
+}
+
 // ProbeEnded applies the result of the probe at that position, which may be the lane's oldest record. failed is false
 // if the probe was accepted, or if a quota refused it and another replaces it.
 func (l *Lane) ProbeEnded(v send.Result, at wab.Position, isOldest bool) (forPace pace.Failure, failed bool) {
 	l.probe.underWay = false
+	l.probe.permit = nil
 	if v.Delivered > 0 {
 		return pace.None, false
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/blame"
+	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/wab"
 )
@@ -35,6 +36,10 @@ type probe struct {
 	newest     wab.Position // the end of the log when its newest record was last tried
 	nextNewest wab.Position // what newest becomes once loaded is sent
 	failedHead wab.Position // the last probe that failed while it was the oldest record of the lane
+
+	// While its call is in flight:
+	permit   *pace.Permit
+	position wab.Position
 }
 
 func (p *probe) phase() ProbePhase {
@@ -49,10 +54,21 @@ func (p *probe) phase() ProbePhase {
 	return ProbeLoaded
 }
 
-func (p *probe) sent() {
+func (p *probe) sent(permit *pace.Permit) {
+	p.permit = permit
+	p.position = p.loaded.Start()
 	p.loaded = source.List{}
 	p.newest = p.nextNewest
 	p.underWay = true
+}
+
+// blocks reports whether other calls wait for the probe, and until when if that is known.
+func (p *probe) blocks(now time.Time) (until time.Time, blocks bool) {
+	if p.permit == nil {
+		return time.Time{}, p.phase() != NoProbe
+	}
+	until = p.permit.AwaitedUntil()
+	return until, until.IsZero() || until.After(now)
 }
 
 func (p *probe) cancel() {

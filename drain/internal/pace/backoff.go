@@ -29,8 +29,9 @@ const outageFailures = 3
 // works.
 type Backoff struct {
 	failures int
-	after    uint64 // calls up to this number were in flight at the last failure, and are part of it
-	trial    uint64 // the call in flight that started after it, or 0
+	after    uint64    // calls up to this number were in flight at the last failure, and are part of it
+	trial    uint64    // the call in flight that started after it, or 0
+	trialEnd time.Time // its Permit.AwaitedUntil
 	until    time.Time
 	held     bool
 	keys     int // order keys whose first attempt has failed
@@ -50,7 +51,13 @@ func (b *Backoff) Ask(now time.Time) (again time.Time, ok bool) {
 	if b.until.After(now) {
 		return b.until, false
 	}
-	return time.Time{}, b.trial == 0
+	if b.trial == 0 {
+		return time.Time{}, true
+	}
+	if b.trialEnd.IsZero() || b.trialEnd.After(now) {
+		return b.trialEnd, false
+	}
+	return time.Time{}, true
 }
 
 // failingKeys is how many order keys may fail for reasons of their own, with no success between them.
@@ -72,6 +79,7 @@ func (b *Backoff) SparesOtherKeys() bool { return b.keys < failingKeys }
 func (b *Backoff) Start(t *Permit) {
 	if b.Active() {
 		b.trial = t.Number
+		b.trialEnd = t.awaitedUntil
 	}
 }
 

@@ -56,6 +56,8 @@ type Limits struct {
 	Overdue int
 	// PausesKeys applies a Retry-After to the order key that got it, unless many keys are being refused.
 	PausesKeys bool
+	// Independent says that the calls are those of a function; see independent.go.
+	Independent bool
 }
 
 // Lane is the records of one stream in one shard.
@@ -133,6 +135,8 @@ type Permit struct {
 	load     int       // the calls that counted toward the concurrency at its start, with itself
 	counted  bool      // it counts toward the concurrency
 	busyTill time.Time // after a timeout, until when the endpoint may still work on it
+
+	awaitedUntil time.Time
 }
 
 const (
@@ -168,10 +172,15 @@ type Pace struct {
 	timeoutTill time.Time     // when that is forgotten
 	rateOpensAt time.Time     // when Limits.Rates allow the next call
 	heldAt      time.Time     // when a call last had to wait for a place
+
+	timeoutStreak int // timeouts since the last accepted call
 }
 
 // New returns the pace for an endpoint of which nothing is known.
 func New(limits Limits) *Pace {
+	if limits.Independent {
+		limits.MinConcurrency = min(limits.Requests, mostConcurrency)
+	}
 	return &Pace{
 		limits:      limits,
 		concurrency: newConcurrency(limits.MinConcurrency),
@@ -214,6 +223,9 @@ func (p *Pace) Ask(lane Lane, kind Kind, now time.Time) (again time.Time, ok boo
 func (p *Pace) Start(lane Lane, kind Kind, size Size, requests int, now time.Time) *Permit {
 	p.started++
 	t := &Permit{Number: p.started, Started: now, lane: lane, kind: kind, size: size, requests: requests, counted: true}
+	if p.limits.Independent {
+		t.awaitedUntil = now.Add(trialPatience)
+	}
 	p.inFlight++
 	p.perShard[lane.Shard]++
 	p.counted++
@@ -236,6 +248,7 @@ func (p *Pace) End(t *Permit, a Answer, now time.Time) {
 	p.discountStragglers(now)
 	p.noteTime(t, a, now)
 	p.noteStream(t, a, now)
+	p.countTimeouts(t, a)
 	if a.Failure != None && p.concurrency.inDoubt {
 		p.concurrency.input.held(p.started+1, now) // a call after a backoff does not show that delivery keeps up
 	}
@@ -245,10 +258,10 @@ func (p *Pace) End(t *Permit, a Answer, now time.Time) {
 	case Down:
 		p.concurrency.down(p.started, now)
 	case TimedOut:
-		if t.requests == 1 {
+		if t.requests == 1 && !p.limits.Independent {
 			p.size.timedOut(t.size)
 		}
-		if !p.waitedLong(took) {
+		if !p.waitedLong(took) || p.timeoutIsOfRecord() {
 			p.concurrency.failed(t.Number, took)
 			break
 		}

@@ -112,6 +112,9 @@ func (l *lane) mostCalls(sender *send.Sender) int {
 	if l.failures == 0 && l.size > 1 {
 		return calls + 1 // one more asks the pace to rise
 	}
+	if sender.Independent { // each letter that times out would otherwise delay the others
+		return max(min(calls, sender.Pacer.MostCalls())/2, 1)
+	}
 	// Letters that fail may hang, and must leave room for the records of the log.
 	return max(min(calls, sender.Router.UsualBatches)/2, 1)
 }
@@ -160,7 +163,7 @@ func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spill
 	l.failures++
 	l.trouble = send.TroubleOf(f, blame.Endpoint)
 	if !l.stream.Rule.Keyed() {
-		l.rest(f, v)
+		l.rest(sender, f, v)
 	}
 	stillRefused := spilled && !f.Class.Objects()
 	ofEndpoint := f.Unsent || f.Class == blame.Throttled || stillRefused
@@ -177,10 +180,10 @@ func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spill
 }
 
 // rest pauses all letters after a Retry-After or a timeout.
-func (l *lane) rest(f send.Failure, v send.Result) {
+func (l *lane) rest(sender *send.Sender, f send.Failure, v send.Result) {
 	l.retryAfter = wait.Latest(l.retryAfter, v.Ended.Add(v.RetryAfter))
 	rest := v.RetryAfter
-	if f.Class == blame.TimedOut {
+	if f.Class == blame.TimedOut && !sender.Independent {
 		rest = v.Ended.Sub(v.Permit.Started) // letters that hang get at most half of the time
 	}
 	l.restUntil = wait.Latest(l.restUntil, v.Ended.Add(rest))

@@ -191,6 +191,11 @@ func (w *worker) finish(c attempt, v send.Result) (forPace pace.Failure) {
 		w.accepted(c, v)
 	}
 	l.queue.Return(source.Pick(c.entries, v.Untried))
+	if v.Deferred.Parks() {
+		l.queue.Postpone(c.entries[v.Deferred.Index], v.Deferred.ParkUntil)
+	} else if v.Deferred != nil {
+		l.shrinkCalls(1)
+	}
 	for _, i := range v.Isolated {
 		l.queue.Remove(c.entries[i])
 		letter := w.index.failedLetter(c, i, v)

@@ -96,6 +96,7 @@ func (l *Loop) end(c *call, out []sinks.Outcome, now time.Time) {
 	v := groupOutcomes(out, circumstances{
 		timedOut: !now.Before(c.deadline()),
 		canceled: l.ctx.Err() != nil,
+		deferral: c.deferral.Load(),
 		strict:   c.rule.Strict(),
 	})
 	v.Permit = c.permit

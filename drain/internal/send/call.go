@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // serialTime is for how long a serial call starts new requests. Its records are confirmed when it returns,
@@ -28,6 +29,7 @@ type call struct {
 	watchdog  *time.Timer
 	moved     atomic.Int64 // the time from the start to the last progress
 	requested atomic.Bool  // AwaitRequest has been called
+	deferral  atomic.Pointer[Deferral]
 	finish    func(Result) pace.Failure
 }
 
@@ -65,6 +67,17 @@ func (c *call) AllowRetry() bool { return c.sender.Pacer.allowRetryWithin(c.perm
 
 // Recovered reports a panic from which the sink is recovering, as sinks.Func does to keep the outcomes that it has.
 func (c *call) Recovered(value any) { _ = c.panicked(true, value) } // the outcome carries the error
+
+// Defer says that the call ends without an outcome for the record with that index; see Deferral.
+func (c *call) Defer(index int, parkUntil time.Time) {
+	c.deferral.Store(&Deferral{Index: index, ParkUntil: parkUntil})
+}
+
+// HasKey reports whether a record has an order key. It may be called after the call has ended.
+func (c *call) HasKey(shard int, r *record.Record) bool {
+	router := c.sender.Router
+	return c.rule.Keyed() && router.Keys.IDOf(r, shard, router.StreamOf(r)) != 0
+}
 
 // deadline returns when the call times out, unless it makes progress.
 func (c *call) deadline() time.Time {

@@ -44,7 +44,7 @@ type Loop struct {
 	abandoned int            // abandoned calls that have not returned
 	jobs      int            // running
 
-	stopAsked <-chan struct{} // nil once the stop has begun
+	stopAsked <-chan struct{} // once the stop has begun, host.Cutoff or nil
 	stopping  atomic.Bool
 	cancelAt  time.Time // if stopping, when calls are canceled
 	exitAt    time.Time // if stopping, when to stop waiting for them

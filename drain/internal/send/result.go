@@ -21,6 +21,7 @@ type Result struct {
 	Isolated   []int     // the sink knows them to be at fault
 	Failures   []Failure // the others that failed, by answer
 	Untried    []int     // left unsent while others were sent, or cut off by a stop
+	Deferred   *Deferral // unless it is nil, about the first of Untried
 	Worst      sinks.Outcome
 	RetryAfter time.Duration // the longest Retry-After
 
@@ -29,6 +30,17 @@ type Result struct {
 	Warning      string // that came with a success
 	slowDown     bool   // a success asked for fewer requests
 }
+
+// Deferral is a record that has not failed, but for which a function has no outcome yet. The records before it in the
+// call are delivered, and those after it untried. Its next call has no other records.
+type Deferral struct {
+	Index int
+	// ParkUntil, unless it is zero, has the record parked, without a strike. Its outcome has the reason.
+	ParkUntil time.Time
+}
+
+// Parks reports whether there is a record to be parked.
+func (d *Deferral) Parks() bool { return d != nil && !d.ParkUntil.IsZero() }
 
 // Failure is the records of a call that got the same answer.
 type Failure struct {
@@ -42,6 +54,7 @@ type Failure struct {
 type circumstances struct {
 	timedOut bool
 	canceled bool
+	deferral *Deferral
 	strict   bool // no record may be set aside, not even an isolated one
 }
 
@@ -84,7 +97,7 @@ func (c circumstances) answerOf(o *sinks.Outcome) blame.Answer {
 
 // groupOutcomes builds a result from valid outcomes.
 func groupOutcomes(out []sinks.Outcome, c circumstances) Result {
-	v := Result{Outcomes: out}
+	v := Result{Outcomes: out, Deferred: c.deferral}
 	lastDelivered, anySent := -1, false
 	for i := range out {
 		o := &out[i]
@@ -109,7 +122,7 @@ func groupOutcomes(out []sinks.Outcome, c circumstances) Result {
 			continue
 		case c.isolates(o):
 			v.Isolated = append(v.Isolated, i)
-		case c.canceled, anySent && isUnsent(o):
+		case c.canceled, c.deferral != nil, anySent && isUnsent(o):
 			v.Untried = append(v.Untried, i)
 			continue
 		default:
@@ -119,6 +132,9 @@ func groupOutcomes(out []sinks.Outcome, c circumstances) Result {
 		if v.Worst.Verdict == sinks.Invalid || o.Verdict == sinks.Hold {
 			v.Worst = *o
 		}
+	}
+	if v.Deferred.Parks() {
+		v.Worst = out[v.Deferred.Index]
 	}
 	return v
 }

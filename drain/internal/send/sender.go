@@ -27,19 +27,30 @@ type Sender struct {
 	Config
 	Router *route.Router
 	Pacer  *Pacer
+	// Independent is that of pace.Limits.
+	Independent bool
 
 	sink     sinks.Sink
 	paused   atomic.Bool
 	requests *requestMeter
 }
 
+// functionSink is implemented by the sink of package spool.
+type functionSink interface{ CallsFunction() bool }
+
 // New returns a Sender that is not paused.
 func New(sink sinks.Sink, router *route.Router, config Config) *Sender {
 	limits := router.Limits(config.Waits, config.SinkTimeout)
 	limits.PausesKeys = config.PausesKeys
 	limits.MinConcurrency = config.MinConcurrency
+	if s, ok := sink.(functionSink); ok {
+		limits.Independent = s.CallsFunction()
+	}
 	pacer := &Pacer{pace: pace.New(limits)}
-	return &Sender{Config: config, Router: router, Pacer: pacer, sink: sink, requests: newRequestMeter()}
+	return &Sender{
+		Config: config, Router: router, Pacer: pacer, Independent: limits.Independent, sink: sink,
+		requests: newRequestMeter(),
+	}
 }
 
 // SetPaused prevents or allows new calls. The caller then wakes the loops.

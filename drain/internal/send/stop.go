@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
+	"github.com/weir-agent/weir/internal/host"
 )
 
 // stop lets no more calls start, and cancels those that still run after grace.
@@ -15,7 +16,20 @@ func (l *Loop) stop(grace time.Duration) {
 }
 
 // stopGracefully leaves canceled calls a tenth of the time to return.
-func (l *Loop) stopGracefully() { l.stop(l.sender.StopTimeout / 10 * 9) }
+// With a cutoff, it runs twice: when the stop is asked for, and at the cutoff.
+func (l *Loop) stopGracefully() {
+	tenth := l.sender.StopTimeout / 10
+	switch cutoff := host.Cutoff(l.ctx); {
+	case cutoff == nil:
+		l.stop(9 * tenth)
+	case !l.Stopping():
+		l.stopping.Store(true)
+		l.stopAsked = cutoff
+	default:
+		l.stop(0)
+		l.exitAt = time.Now().Add(tenth)
+	}
+}
 
 func (l *Loop) thenStop(interrupt func()) (event func()) {
 	return func() {
@@ -29,11 +43,14 @@ func (l *Loop) continueStop(busy bool, now time.Time) bool {
 	if !l.stopping.Load() {
 		return false
 	}
+	allReturned := l.Status().Quiet() && l.abandoned == 0 && !busy
+	if awaitsCutoff := l.exitAt.IsZero(); awaitsCutoff {
+		return allReturned
+	}
 	if !now.Before(l.cancelAt) {
 		l.cancel()
 		l.cancelAt = time.Time{}
 	}
-	allReturned := l.Status().Quiet() && l.abandoned == 0 && !busy
 	return allReturned || !now.Before(l.exitAt)
 }
 
@@ -54,7 +71,7 @@ func (l *Loop) Close() {
 	}()
 	l.timer.Reset(l.sender.HangGrace)
 	defer l.timer.Stop()
-	if l.stopping.Load() {
+	if !l.exitAt.IsZero() {
 		l.timer.Reset(time.Until(l.exitAt))
 	}
 	select {
