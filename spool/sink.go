@@ -1,34 +1,43 @@
 package spool
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/spool/internal/runner"
 	"github.com/weir-agent/weir/wab/record"
 )
 
 // queueSink is the program's sink as the drain sees it.
 type queueSink struct {
 	sinks.Sink
-	able  sinks.Abilities
-	plain record.SourceSet // see storage.plain
+	runner *runner.Runner // nil unless Sink is a function
+	able   sinks.Abilities
+	plain  record.SourceSet // see storage.plain
 }
 
-// newQueueSink applies Options.Concurrency.
-func newQueueSink(sink sinks.Sink, concurrency int, plain record.SourceSet) queueSink {
-	able := sinks.AbilitiesOf(sink)
-	_, isFunc := sink.(sinks.Func)
+// newQueueSink applies Options.Concurrency, and gives a function its runner.
+func newQueueSink(sink sinks.Sink, o Options, disk *storage) queueSink {
+	s := queueSink{Sink: sink, able: sinks.AbilitiesOf(sink), plain: disk.plain}
+	function, isFunc := sink.(sinks.Func)
 	switch {
-	case concurrency == 0:
 	case isFunc:
-		able.MaxRequests = concurrency
-		able.RequestsPerBatch = concurrency
-	case able.MaxRequests == 0 || concurrency < able.MaxRequests:
-		able.MaxRequests = concurrency
+		s.runner = runner.New(function, runner.Options{
+			Concurrency: cmp.Or(o.Concurrency, s.able.MaxRequests), Timeout: cmp.Or(o.Timeout, time.Minute), Log: disk.log,
+		})
+		s.able = s.runner.Abilities()
+	case o.Concurrency == 0:
+	case s.able.MaxRequests == 0 || o.Concurrency < s.able.MaxRequests:
+		s.able.MaxRequests = o.Concurrency
 	}
-	return queueSink{Sink: sink, able: able, plain: plain}
+	return s
 }
+
+// CallsFunction tells the drain that a slow call says nothing about the others.
+func (s queueSink) CallsFunction() bool { return s.runner != nil }
 
 func (s queueSink) Abilities() sinks.Abilities { return s.able }
 
@@ -37,6 +46,9 @@ func (s queueSink) Abilities() sinks.Abilities { return s.able }
 func (s queueSink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	isOther := func(r record.Record) bool { return !s.plain.Has(r.Source) }
 	if !slices.ContainsFunc(b.Records, isOther) {
+		if s.runner != nil {
+			return s.runner.Deliver(ctx, b)
+		}
 		return s.Sink.Deliver(ctx, b)
 	}
 	const reason = "the daemon has stored it in a form that only the daemon can deliver"

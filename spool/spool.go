@@ -29,6 +29,7 @@ import (
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 var (
@@ -37,6 +38,9 @@ var (
 	ErrFull = errors.New("spool: the queue is full")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("spool: the queue is closed")
+	// ErrLocked is wrapped by the error of Open while another queue or a daemon has the directory open. Open works
+	// once that has closed it, or its process has ended.
+	ErrLocked = vfs.ErrLocked
 )
 
 // Options configures a Queue. Zero fields get their defaults, which are the daemon's.
@@ -49,12 +53,18 @@ type Options struct {
 	// order of their pushes, one at a time. A failing record blocks its key until it is delivered or dead. Records
 	// without the field keep no order, and the first of them is logged.
 	OrderKey string
-	// Concurrency limits the calls to the sink that run at a time. The queue uses fewer while more do not help. The
-	// default is 16 for a sinks.Func. Any other sink has its own limit, which Concurrency can only lower. With 1,
-	// records are delivered in order as long as none fails.
+	// Concurrency limits the calls to the sink that run at a time. The default is 16 for a sinks.Func, which gets
+	// fewer only during an outage or after many timeouts. Any other sink gets fewer while more do not help, and has its
+	// own limit, which Concurrency can only lower. With 1, records are delivered in order as long as none fails.
 	Concurrency int
 	// Logger gets the log output; default slog.Default. Repeated lines are left out.
 	Logger *slog.Logger
+	// Timeout sets the deadline of each call's context; default 1 minute. If a sinks.Func returns later, its result
+	// still counts. Until then the call counts toward Concurrency, its key waits, and its record is not called again.
+	// Only a record without a key is called again, after ten times Timeout, unless Concurrency is 1.
+	//
+	// For any other sink, Timeout is drain.Options.SinkTimeout.
+	Timeout time.Duration
 }
 
 const (
@@ -65,6 +75,8 @@ const (
 	pushesPerQueue = 3
 	// maxConcurrency is far beyond any use, and keeps the drain's sums from overflowing.
 	maxConcurrency = 1 << 16
+	// longestTimeout replaces a longer Options.Timeout, whose multiples would overflow.
+	longestTimeout = 10 * 365 * 24 * time.Hour
 )
 
 func (o Options) check() error {
@@ -73,6 +85,8 @@ func (o Options) check() error {
 		return fmt.Errorf("Options.MaxBytes is %d; it must be at least %d, or 0 for the default", o.MaxBytes, minBytes)
 	case o.Concurrency < 0 || o.Concurrency > maxConcurrency:
 		return fmt.Errorf("Options.Concurrency is %d; it must be 0 to %d", o.Concurrency, maxConcurrency)
+	case o.Timeout != 0 && o.Timeout < time.Millisecond:
+		return fmt.Errorf("Options.Timeout is %v; it must be at least 1ms, or 0 for the default", o.Timeout)
 	}
 	return drain.Options{OrderKey: o.OrderKey}.Check()
 }
@@ -86,14 +100,17 @@ type Queue struct {
 	pushing  atomic.Int64 // the calls of Push that are under way
 	maxBytes int64        // Options.MaxBytes
 
-	closed   chan struct{} // closed once no more records are delivered
-	closing  sync.Once
-	closeErr error
-	changing sync.Mutex // held while dead letters change, and while the storage is closed
+	closed        chan struct{} // closed once no more records are delivered
+	closing       atomic.Bool
+	released      chan struct{} // closed once the directory is, and the next two fields are set
+	closeErr      error
+	canceledCalls int
+	changing      sync.Mutex // held while dead letters change, and while the storage is closed
 }
 
 // Open opens or creates the directory, and starts to deliver its records to sink. Only one queue or daemon can have a
-// directory open at a time. The queue owns sink, and closes it in Close or if Open fails.
+// directory open at a time; see ErrLocked. The queue owns sink, and closes it in Close or if Open fails. It may call
+// sink before Open has returned.
 func Open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 	if f, isFunc := sink.(sinks.Func); sink == nil || isFunc && f == nil {
 		return nil, fmt.Errorf("spool: open %s: the sink is nil; pass sinks.Func(f) or another sink", dir)
@@ -109,6 +126,7 @@ func open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 	if err := o.check(); err != nil {
 		return nil, err
 	}
+	o.Timeout = min(o.Timeout, longestTimeout)
 	logs := loggers{unlimited: cmp.Or(o.Logger, slog.Default()).With("spool", dir)}
 	logs.log = eventlog.Limited(logs.unlimited)
 	disk := &storage{loggers: logs}
@@ -119,7 +137,8 @@ func open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 	d.start()
 	w := &writer{shard: disk.engine.WAL.Writable()[0]}
 	return &Queue{
-		log: logs.log, storage: disk, delivery: d, writer: w, maxBytes: o.MaxBytes, closed: make(chan struct{}),
+		log: logs.log, storage: disk, delivery: d, writer: w, maxBytes: o.MaxBytes,
+		closed: make(chan struct{}), released: make(chan struct{}),
 	}, nil
 }
 
@@ -213,32 +232,4 @@ func (q *Queue) stillWaiting(cause error) error {
 		return fmt.Errorf("%w; the last failure was %s", err, why)
 	}
 	return err
-}
-
-// Close stops the delivery, and closes the directory and the sink. It does not wait for the backlog, which stays for
-// the next Open; call Wait first to deliver it.
-//
-// Calls to the sink get up to five seconds to finish, and what they have delivered is not repeated. Then their context
-// is canceled, and Close no longer waits for them. Calling Close again returns the same result.
-func (q *Queue) Close() error {
-	q.closing.Do(func() {
-		stopped := q.delivery.stop()
-		close(q.closed)
-		q.logBacklog()
-		q.changing.Lock()
-		defer q.changing.Unlock()
-		if err := errors.Join(stopped, q.storage.close(), q.delivery.sink.Close()); err != nil {
-			q.closeErr = fmt.Errorf("spool: close: %w", err)
-		}
-	})
-	return q.closeErr
-}
-
-// logBacklog covers a program that ends before its failures have lasted long enough to be logged as an outage.
-func (q *Queue) logBacklog() {
-	waiting := q.Stats().Waiting
-	if why := q.delivery.lastError(); waiting > 0 && why != "" {
-		q.log.Warn("closed with undelivered records; they are retried at the next start", "records", waiting,
-			"last_failure", why)
-	}
 }

@@ -1,0 +1,87 @@
+package spool_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/spool"
+)
+
+// kill closes q, and returns a directory with what the death of the process would have left instead.
+func kill(t *testing.T, q *spool.Queue, dir string) string {
+	t.Helper()
+	synctest.Wait()
+	left := filepath.Join(t.TempDir(), "data")
+	must(t, os.Mkdir(left, 0o700))
+	must(t, os.CopyFS(left, os.DirFS(dir)))
+	must(t, q.Close())
+	return left
+}
+
+func TestARecordThatKillsTheProcessIsIsolated(t *testing.T) {
+	// Record 3 is the killer, and has the same key as 10 and 17.
+	for key, waiting := range map[string]int64{"": 1, "{.key}": 3} {
+		inBubble(t, func(t *testing.T, dir string) {
+			o := spool.Options{OrderKey: key}
+			for deaths, delay := range []time.Duration{0, 0, 0, 0, 10 * time.Second, 40 * time.Second, 160 * time.Second} {
+				killed := make(chan int, 1)
+				var to *script
+				to = scripted(func(ctx context.Context, n, _ int) error {
+					if n != 3 {
+						time.Sleep(10 * time.Millisecond)
+						return nil
+					}
+					time.Sleep(time.Millisecond)
+					to.mu.Lock()
+					killed <- to.running
+					to.mu.Unlock()
+					return timeOut(ctx)
+				})
+				began := time.Now()
+				q, log := open(t, dir, &to.receiver, o)
+				if deaths == 0 {
+					push(t, q, numbered(20)...)
+				}
+				running := <-killed
+				if took := time.Since(began); took.Round(time.Second) != delay || (running == 1) != (deaths >= 2) {
+					t.Errorf("after %d deaths, it was one of %d calls after %v", deaths, running, took)
+				}
+				if delay > 0 {
+					wantStats(t, q, spool.Stats{Delivered: 20 - waiting, Waiting: waiting})
+				}
+				if strings.Contains(log.String(), "keeps ending") != (delay > 0) {
+					t.Errorf("after %d deaths, the log output is %s", deaths, log)
+				}
+				dir = kill(t, q, dir)
+			}
+
+			q, _ := open(t, dir, new(receiver), o)
+			wait(t, q)
+			must(t, q.Close())
+			wantStats(t, q, spool.Stats{Delivered: 20})
+			if _, err := os.Stat(filepath.Join(dir, "calls")); err == nil {
+				t.Error("the journal has outlived its notes")
+			}
+		})
+	}
+}
+
+func TestACallThatOutlastsCloseIsNoDeath(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		to := scripted(func(context.Context, int, int) error { return hang(t) })
+		for run := range 5 {
+			q, _ := open(t, dir, &to.receiver, spool.Options{})
+			if run == 0 {
+				push(t, q, numbered(1)...)
+			}
+			time.Sleep(time.Second)
+			must(t, q.Close())
+		}
+		to.wantCalls(t, 0, 5)
+	})
+}

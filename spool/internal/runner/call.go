@@ -1,0 +1,167 @@
+package runner
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+const (
+	// A call is hung, and then abandoned, after this many timeouts.
+	hungTimeouts    = 2
+	abandonTimeouts = 10
+	// abandonedPerSlot bounds the memory of calls that never return. Beyond it, they keep their slots. The first slot
+	// does not count, because a function with a concurrency of 1 need not be safe for concurrent use.
+	abandonedPerSlot = 4
+)
+
+// A call is one call of the function. The fields that change are guarded by Runner.mu.
+type call struct {
+	records [1]record.Record
+	attempt *attempt // that began it
+	job     *job
+	slot    slot
+
+	started      time.Time
+	abandonAfter time.Duration
+	watchdog     *time.Timer
+	ended        chan struct{} // nil until an attempt joins
+}
+
+func (c *call) id() record.ID { return c.records[0].ID }
+
+// lateAfter leaves a function that obeys its context the time to return.
+func (r *Runner) lateAfter() time.Duration {
+	return r.options.Timeout + min(r.options.Timeout/2, time.Second)
+}
+
+func (r *Runner) hungAfter() time.Duration { return hungTimeouts * r.options.Timeout }
+
+// newCall copies the record, which the call may need for longer than its attempt has it.
+func newCall(a *attempt, rec record.Record, alone bool) *call {
+	rec.Payload = bytes.Clone(rec.Payload)
+	return &call{records: [1]record.Record{rec}, attempt: a, slot: slot{alone: alone}}
+}
+
+// run waits for a slot, and calls the function unless that has become needless.
+func (r *Runner) run(c *call) {
+	if !r.slots.acquire(&c.slot, c.attempt.over) {
+		return
+	}
+	defer r.slots.advance(&c.slot, released)
+	if !r.begin(c) {
+		return
+	}
+	ctx, cancel := context.WithDeadline(r.ctx, c.started.Add(r.options.Timeout))
+	defer cancel()
+	result := sinks.Outcome{Verdict: sinks.Retry, Reason: "the function ended its goroutine"}
+	defer func() { r.end(c, result) }()
+	result = r.function.Deliver(ctx, sinks.Batch{Records: c.records[:], Monitor: c.attempt.drain})[0]
+
+	// A deadline of the function's own is an error like any other.
+	result.TimedOut = result.Verdict == sinks.Retry && time.Since(c.started) >= r.options.Timeout
+	if result.TimedOut {
+		result.Reason = sinks.CleanReason("Options.Timeout of " + r.options.Timeout.String() + " has passed: " +
+			result.Reason)
+	}
+}
+
+func (r *Runner) begin(c *call) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	id := c.id()
+	if isClosed(r.stopping) || isClosed(c.attempt.over) || r.planLocked(id).action != start {
+		return false
+	}
+	c.job = r.jobs[id]
+	if c.job == nil {
+		c.job = new(job)
+		r.jobs[id] = c.job
+	}
+	c.job.current = c
+	c.job.collected = false
+	r.running++
+	if needsNote(&c.records[0]) {
+		r.journal.put(id, note{state: running, deaths: r.journal.notes[id].deaths})
+	}
+	c.started = time.Now()
+	// The doubling keeps one record that always hangs from using up abandonedPerSlot.
+	c.abandonAfter = abandonTimeouts * r.options.Timeout << c.job.abandoned
+	c.watchdog = time.AfterFunc(r.lateAfter(), func() { r.becameLate(c) })
+	return true
+}
+
+// end keeps the result of c for an attempt to collect.
+func (r *Runner) end(c *call, result sinks.Outcome) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	id, j := c.id(), c.job
+	wasAbandoned := j.current != c
+	if wasAbandoned {
+		j.abandoned--
+		r.abandoned--
+	} else {
+		j.current = nil
+	}
+
+	hasSucceeded := j.collected || j.result.Verdict == sinks.Delivered
+	switch {
+	case hasSucceeded:
+	case result.Verdict == sinks.Delivered:
+		j.result = result
+		if isClosed(c.attempt.over) { // the next attempt may come only after a restart
+			r.journal.put(id, note{state: succeeded})
+		}
+	case wasAbandoned: // a newer call decides
+	case result.Verdict == sinks.Retry && r.ctx.Err() != nil: // the stop has caused it
+	default:
+		j.result = result
+		r.journal.remove(id)
+	}
+
+	c.watchdog.Stop()
+	if c.ended != nil {
+		close(c.ended)
+	}
+	r.forgetIfDoneLocked(id, j)
+	r.running--
+	r.noteIdleLocked()
+}
+
+func (r *Runner) isWatchedLocked(c *call) bool { return c.job.current == c && !isClosed(r.stopped) }
+
+func (r *Runner) becameLate(c *call) {
+	hasKey := c.attempt.drain.HasKey(c.attempt.batch.Shard, &c.records[0])
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isWatchedLocked(c) {
+		return
+	}
+	r.options.Log.Warn("the function has not returned within Options.Timeout; waiting for its result",
+		"id", c.id().String(), "timeout", r.options.Timeout)
+	r.slots.advance(&c.slot, late)
+	if !hasKey {
+		c.watchdog = time.AfterFunc(c.abandonAfter-time.Since(c.started), func() { r.abandon(c) })
+	}
+}
+
+func (r *Runner) abandon(c *call) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isWatchedLocked(c) {
+		return
+	}
+	if r.abandoned >= abandonedPerSlot*(r.options.Concurrency-1) {
+		c.watchdog.Reset(c.abandonAfter)
+		return
+	}
+	r.options.Log.Warn("the function has still not returned; calling it again for that record",
+		"id", c.id().String(), "after", time.Since(c.started).Round(time.Millisecond))
+	c.job.current = nil
+	c.job.abandoned++
+	r.abandoned++
+	r.slots.advance(&c.slot, released)
+}

@@ -1,0 +1,27 @@
+// Package runner calls a program's function for a drain. Unlike a request to a server, such a call cannot be ended
+// from outside, and can kill the process. The runner owns the running calls; the drain owns retries, order and parking.
+//
+// # Calls
+//
+//	a call is    from                                its slot    its record
+//	timely       its start                           is taken    waits for the result
+//	late         the timeout; this is logged         is taken    waits for the result
+//	hung         two timeouts                        is taken    is parked, and waits there for the result
+//	abandoned    ten timeouts, unless it has a key   is free     is called again; the first success counts
+//
+// A call can outlast the attempt (the call of Deliver) that began it. The attempt then defers the record, which is no
+// failure, and a later attempt collects the result. An attempt with several records does so after half a second, so
+// that a slow call delays no other record.
+//
+// # Deaths
+//
+// A journal notes the running calls. A note that is still there at the next start counts as a death of the process
+// during that call. Any return of the function clears the count.
+//
+//	deaths       the record
+//	0 or 1       is called as usual
+//	2 or 3       is called while no other timely call runs
+//	4 or more    is parked first, for a time that grows with each death
+//
+// A death never makes a dead letter, because a program that is often killed looks the same.
+package runner

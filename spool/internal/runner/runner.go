@@ -1,0 +1,138 @@
+package runner
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// Options configures a Runner. No field has a default.
+type Options struct {
+	Concurrency int
+	Timeout     time.Duration
+	Log         *slog.Logger
+}
+
+// Runner takes a drain's batches in place of the function. It is safe for concurrent use.
+type Runner struct {
+	function sinks.Func
+	options  Options
+	slots    *slots
+
+	ctx      context.Context // the parent of each call's
+	cancel   context.CancelFunc
+	stopping chan struct{} // closed once no call may start
+	idle     chan struct{} // closed once no call runs after that
+	stopped  chan struct{} // closed once no attempt may wait
+
+	mu        sync.Mutex
+	journal   *journal           // guarded by mu
+	jobs      map[record.ID]*job // guarded by mu
+	running   int                // calls; guarded by mu
+	abandoned int                // those of them without a slot; guarded by mu
+}
+
+// New returns a runner that is not yet open.
+func New(function sinks.Func, o Options) *Runner {
+	r := &Runner{
+		function: function, options: o, slots: &slots{free: o.Concurrency},
+		stopping: make(chan struct{}), idle: make(chan struct{}), stopped: make(chan struct{}),
+		jobs: map[record.ID]*job{},
+	}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
+	return r
+}
+
+// Open reads the journal from a locked directory, before the drain runs. isEmpty says that no record waits, so that
+// all notes are obsolete. The caller must call Stop, and Close once the drain has ended.
+func (r *Runner) Open(data vfs.FS, isEmpty bool) {
+	r.journal = openJournal(data, r.options.Log)
+	for id, n := range r.journal.notes {
+		switch {
+		case isEmpty:
+			r.journal.remove(id)
+		case n.state == succeeded:
+			r.jobs[id] = &job{result: sinks.Outcome{Verdict: sinks.Delivered}}
+		default:
+			n = n.afterRestart(time.Now())
+			r.journal.put(id, n)
+			logSuspect(r.options.Log, id, n)
+		}
+	}
+}
+
+// Abilities implements sinks.Able.
+func (r *Runner) Abilities() sinks.Abilities {
+	able := r.function.Abilities()
+	able.MaxRequests = r.options.Concurrency
+	able.RequestsPerBatch = r.options.Concurrency
+	able.Timeout = r.options.Timeout
+	return able
+}
+
+// LongestAttempt returns a time within which Deliver always returns.
+func (r *Runner) LongestAttempt() time.Duration { return r.hungAfter() + time.Minute }
+
+// Stop lets no more calls start, and waits for those that run. If ctx ends first, it cancels them, waits for up to
+// grace more, and returns how many it has canceled. Then all attempts return. It may be called only once.
+func (r *Runner) Stop(ctx context.Context, grace time.Duration) (canceled int) {
+	defer close(r.stopped)
+	r.mu.Lock()
+	close(r.stopping)
+	r.noteIdleLocked()
+	r.mu.Unlock()
+	select {
+	case <-r.idle:
+	case <-ctx.Done():
+	}
+
+	r.mu.Lock()
+	canceled = r.running
+	r.mu.Unlock()
+	r.cancel()
+	select {
+	case <-r.idle:
+	case <-time.After(grace):
+	}
+	return canceled
+}
+
+func (r *Runner) noteIdleLocked() {
+	if r.running == 0 && isClosed(r.stopping) {
+		close(r.idle)
+	}
+}
+
+// Close closes the journal. A call that still runs counts as no death, and its result is ignored.
+func (r *Runner) Close() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, n := range r.journal.notes {
+		switch {
+		case n.state != running:
+		case n.deaths == 0:
+			r.journal.remove(id)
+		default:
+			r.journal.put(id, note{state: suspect, deaths: n.deaths})
+		}
+	}
+	r.journal.close()
+	if r.running > 0 {
+		r.options.Log.Warn("closed while the function is still running; its records are retried at the next start",
+			"calls", r.running)
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
