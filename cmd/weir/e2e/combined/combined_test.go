@@ -45,7 +45,7 @@ func binaries(t *testing.T) programs {
 }
 
 // check runs a plan, and fails the test with all that is needed to repeat and shrink it.
-func check(t *testing.T, p plan, weir programs, shrinkArgs string) pairSet {
+func check(t *testing.T, p plan, weir programs, shrinkArgs string) outcome {
 	t.Helper()
 	result, err := runPlan(p, weir)
 	if err != nil {
@@ -57,7 +57,7 @@ func check(t *testing.T, p plan, weir programs, shrinkArgs string) pairSet {
 	} else if *diaries {
 		t.Log("\n" + result.report)
 	}
-	return result.pairs
+	return result
 }
 
 // Whatever is combined, the guarantees hold.
@@ -70,18 +70,24 @@ func TestFeaturesTogether(t *testing.T) {
 	}
 	var mu sync.Mutex
 	total := pairSet{}
+	use := newRuleUse()
 	t.Cleanup(func() {
 		never := total.never()
 		t.Logf("in how many of %d histories two features were active together:\n%s", count, total.table())
 		t.Logf("%d pairs were, and %d that can be combined never were: %.60q", len(total), len(never), never)
+		t.Logf("for how many steps and sinks each rule was on, of those for which it was due:\n%s", use.table())
+		for _, r := range use.rare() {
+			t.Errorf("the rule %q was rarely on; let it resume sooner", r)
+		}
 	})
 	for seed := *firstSeed; seed < *firstSeed+uint64(count); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			pairs := check(t, draw(seed), weir, fmt.Sprint("SEED=", seed))
+			result := check(t, draw(seed), weir, fmt.Sprint("SEED=", seed))
 			mu.Lock()
 			defer mu.Unlock()
-			for p := range pairs {
+			use.add(result.evaluated)
+			for p := range result.pairs {
 				total[p]++
 			}
 		})

@@ -154,10 +154,11 @@ func inTheWay(state *admin.SinkState) string {
 }
 
 // erase must keep every undelivered record. If there is none, it must succeed and leave no record's bytes.
-func (h *history) erase(*destination, int) {
+func (h *history) erase(d *destination, _ int) {
 	h.awaitDue()
 	h.happen("erase")
-	if !h.isAllIdle(h.status()) || h.hadDiskFault || h.hasMerged {
+	st := h.status()
+	if !h.isAllIdle(st) || !h.model.applies(erasureIsComplete, d, !h.hadDiskFault && !h.hasMerged) {
 		h.try("erase --yes --timeout 50ms")
 		return
 	}
@@ -178,5 +179,22 @@ func (h *history) replay(d *destination, _ int) {
 	h.happen("replay")
 	config := h.path("replay.toml")
 	h.must(os.WriteFile(config, []byte(h.configText(replayRun)), 0o600))
-	h.try(fmt.Sprintf("replay --config %s --since all --ignore-backlog --sink %s", config, d.name))
+	status, output := h.try(fmt.Sprintf("replay --config %s --since all --ignore-backlog --sink %s", config, d.name))
+	h.checkReplayStatus(replaySucceeds, d, status, output)
+}
+
+// checkReplayStatus lets a replay to a healthy endpoint fail only for the limits that the manual names.
+func (h *history) checkReplayStatus(r rule, d *destination, status int, output string) {
+	if !h.model.applies(r, d, status == 0 || !h.hadDiskFault) || status == 0 {
+		return
+	}
+	_, problems, _ := strings.Cut(output, "the replay is incomplete:\n")
+	problems, _, _ = strings.Cut(problems, "To continue")
+	for problem := range strings.SplitSeq(strings.TrimSpace(problems), "\n") {
+		isConflict := h.hasMerged && strings.Contains(problem, "another data directory")
+		lostRace := r == replaySucceeds && strings.Contains(problem, "deleted during the replay")
+		if !isConflict && !lostRace {
+			h.fail("exit", "the replay to the sink %s failed, although its endpoint is healthy:\n%s", d.name, output)
+		}
+	}
 }

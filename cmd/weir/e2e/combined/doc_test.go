@@ -13,6 +13,8 @@
 //	endpoint    the HTTP server of the sinks, with its faults
 //	model       what each destination is owed, and the rules for a record that arrives
 //	oracle      the rules for the status, for progress, and for the end of a history
+//	balance     the rules for a sink's balance, and the baseline from which they resume
+//	rules       how often each rule that a step can suspend was on
 //	coverage    the settings and commands that are not drawn, with reasons
 //	release     the settings that the previous release lacks
 //	pairs       which features were active together

@@ -44,6 +44,7 @@ type history struct {
 	// diskMayFail is set from a disk fault or a full disk until weir has recovered.
 	diskMayFail  bool
 	hadDiskFault bool
+	isMerging    bool // until both backlogs are delivered
 	hasMerged    bool
 	hasRefused   bool
 
@@ -59,6 +60,7 @@ type outcome struct {
 	violation *violation // or nil
 	report    string     // what happened, and the daemon's last state
 	pairs     pairSet
+	evaluated map[occasion]bool
 }
 
 // runPlan runs a plan in a directory of its own. An error means that it could not begin or clean up.
@@ -84,6 +86,7 @@ func runPlan(p plan, binaries programs) (result outcome, err error) {
 	}
 	h.endpoint.Close()
 	result.pairs = h.activity.pairs
+	result.evaluated = h.model.evaluated
 	result.report = h.report(result.violation != nil)
 	return result, h.disk.unmount()
 }
@@ -115,7 +118,8 @@ func (h *history) follow(steps []step) (first *violation) {
 		d := sinks[s.sink%len(sinks)]
 		h.note("%v (%s)", s, d.name)
 		h.kind.do(h, d, s.variant)
-		h.status()
+		h.resumeBalances(h.status())
+		h.model.step++
 		if h.model.violation != nil {
 			return h.model.violation
 		}

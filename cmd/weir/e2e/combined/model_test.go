@@ -58,6 +58,7 @@ type claim struct {
 	stage stage
 	// routed means that the destination must get the record if it is acked. Others may come too, as to a new sink.
 	routed    bool
+	inherited bool // it was routed to another sink first, whose DLQ may still have it
 	mayBeLost bool // an operator or a limit may have given it up
 	unordered bool // its order is not promised
 }
@@ -81,6 +82,10 @@ type destination struct {
 
 	claims []claim // by the record's number
 	newest map[orderGroup]int
+	// rewound has the last duplicate of each key that has gone back, until its newest record has followed again.
+	rewound map[orderGroup]*record
+	// storedAtLoss is how many records there were when the sink last had a reason to give some up.
+	storedAtLoss int
 
 	// knownFrom is the first record since the sink got its name or a source. It cannot prove that it has earlier ones.
 	knownFrom int
@@ -90,8 +95,9 @@ type destination struct {
 	troubled bool
 	// backlogBound is at least the size that the sink's backlog would have in the WAL.
 	backlogBound int
-	// exact means that the sink's balance covers just the records that were routed to it.
-	exact bool
+	base         baseline
+	// lostInMerge is how many records the balance showed as unknown or damaged at the end of the last merge.
+	lostInMerge int64
 	// storedAtCrash is how many records there were at the last crash, which can leave one in both the WAL and the DLQ.
 	storedAtCrash int
 	// splitTwins counts those of them that were dropped from the DLQ since. Each may count twice in the balance.
@@ -125,14 +131,18 @@ type model struct {
 	// firstArrivals counts progress.
 	firstArrivals int
 	violation     *violation // the first that the endpoint has seen
+
+	step      int // counts the steps
+	evaluated map[occasion]bool
 }
 
 func newModel(drawn settings) *model {
-	m := &model{ids: map[string]*record{}}
+	m := &model{ids: map[string]*record{}, evaluated: map[occasion]bool{}}
 	for slot := range m.destinations {
 		m.destinations[slot] = &destination{
 			slot: slot, settings: drawn.under(fmt.Sprintf("sink%d.", slot)),
-			newest: map[orderGroup]int{}, causes: map[string]bool{}, calm: true, exact: true,
+			newest: map[orderGroup]int{}, causes: map[string]bool{}, calm: true,
+			rewound: map[orderGroup]*record{},
 		}
 	}
 	return m
@@ -170,6 +180,7 @@ func (m *model) missing(d *destination) (records []*record) {
 func (d *destination) allowLoss(cause string) {
 	d.calm = false
 	d.causes[cause] = true
+	d.storedAtLoss = len(d.claims)
 	for i := range d.claims {
 		if d.claims[i].stage == absent {
 			d.claims[i].mayBeLost = true
@@ -233,6 +244,7 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 		if !excused {
 			m.violate("duplicate", "destination %d got %v again, without a crash or a failure to explain it", d.slot, r)
 		}
+		d.noteDuplicate(r, mayBeAbandoned)
 		return
 	}
 	c.stage = arrived
@@ -242,26 +254,75 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 
 // checkReplayed checks that a replay without --include-undelivered sends no record that still waits.
 func (m *model) checkReplayed(d *destination, r *record) {
-	if c := d.claims[r.number]; d.exact && c.stage == absent && !c.mayBeLost {
+	c := d.claims[r.number]
+	isOwn := r.number >= d.knownFrom || c.routed && !c.inherited
+	if m.applies(replaySkipsWaiting, d, isOwn) && c.stage == absent && !c.mayBeLost {
 		m.violate("replay", "destination %d got %v from a replay, although it was never delivered", d.slot, r)
 	}
 }
 
-func (m *model) checkOrder(d *destination, r *record) {
+func (d *destination) isOrdered() bool { return d.isKeyed() || d.neverOvertakes() }
+
+func (d *destination) groupOf(r *record) orderGroup {
+	if d.isStrict() {
+		return orderGroup{shard: r.shard}
+	}
+	return orderGroup{r.key, r.shard}
+}
+
+// keepsPlace reports whether the later records of r's key must wait for r.
+func (d *destination) keepsPlace(r *record) bool {
 	c := d.claims[r.number]
-	if c.unordered || !d.isKeyed() && !d.neverOvertakes() {
+	mayBeSkipped := r.bad && !d.neverOvertakes()
+	return r.acked && !c.unordered && !c.mayBeLost && !mayBeSkipped
+}
+
+func (m *model) checkOrder(d *destination, r *record) {
+	if !d.isOrdered() {
 		return
 	}
-	group := orderGroup{r.key, r.shard}
-	if d.isStrict() {
-		group.key = ""
+	m.applies(firstArrivalInOrder, d, d.keepsPlace(r))
+	if d.claims[r.number].unordered {
+		return
 	}
-	mayBeSkipped := r.bad && !d.neverOvertakes()
-	isPromised := r.acked && !c.mayBeLost && !mayBeSkipped
-	if newest := d.newest[group]; newest > r.number && isPromised {
+	group := d.groupOf(r)
+	newest := d.newest[group]
+	if newest > r.number && d.keepsPlace(r) {
 		m.violate("order", "destination %d got %v after %v", d.slot, r, m.records[newest])
 	}
-	d.newest[group] = max(d.newest[group], r.number)
+	if r.number >= newest {
+		d.newest[group] = r.number
+		delete(d.rewound, group)
+	}
+}
+
+// noteDuplicate follows a key that goes back. A request that was abandoned may be processed at any time.
+func (d *destination) noteDuplicate(r *record, mayBeAbandoned bool) {
+	group := d.groupOf(r)
+	switch {
+	case r.number >= d.newest[group]:
+		delete(d.rewound, group)
+	case d.keepsPlace(r) && !mayBeAbandoned:
+		d.rewound[group] = r
+	}
+}
+
+// checkLastArrivals checks that no key of an idle sink has ended on a duplicate of an old record.
+func (m *model) checkLastArrivals(d *destination) {
+	if !d.isOrdered() {
+		return
+	}
+	isExcused := false
+	for group, last := range d.rewound {
+		newest := m.records[d.newest[group]]
+		mustFollow := d.keepsPlace(newest) && d.selects(newest.source) && newest.number >= d.storedAtLoss
+		if mustFollow {
+			m.violate("order", "destination %d got %v again, but %v did not follow", d.slot, last, newest)
+		}
+		isExcused = isExcused || !mustFollow
+	}
+	m.applies(keyEndsOnNewest, d, !isExcused)
+	clear(d.rewound)
 }
 
 // allowDisorder gives up the order of the records that exist so far.

@@ -24,79 +24,13 @@ func hasCondition(st *admin.Status, names ...string) bool {
 func (h *history) checkStatus(st *admin.Status) {
 	for _, d := range h.model.sinks() {
 		state := h.stateOf(st, d)
-		b := state.Balance
-		if b.Stored != b.Delivered+b.Waiting+b.Parked+b.Dead+b.GivenUp+b.Unknown {
-			h.fail("balance", "the balance of %s does not add up: %+v", d.name, b)
-		}
-		if b.Unknown != 0 && !h.hasMerged {
-			h.fail("balance", "%s has records in no known state: %+v", d.name, b)
-		}
-		for _, cause := range b.Causes.List() {
-			mergeExplains := cause.Name == "damaged" && h.hasMerged
-			if cause.Records > 0 && !d.causes[cause.Name] && !mergeExplains {
-				h.fail("needless loss", "%s gave up %d records as %s, with a backlog of at most %d bytes",
-					d.name, cause.Records, cause.Name, d.backlogBound)
-			}
-		}
-		if state.Refusing && !d.mayBeAtLimit("refuse") && !h.hasRefused {
+		h.checkBalance(d, state.Balance)
+		if state.Refusing && !d.mayBeAtLimit("refuse") {
 			h.fail("refusal", "%s refuses records with a backlog of at most %d bytes", d.name, d.backlogBound)
 		}
 		if state.Paused != d.paused {
 			h.fail("status", "the status shows %s as paused: %v", d.name, state.Paused)
 		}
-		count := h.count(d)
-		if b.Dead > count.bad && !h.hasMerged {
-			h.fail("needless loss", "%s has %d dead letters, but only %d records are bad", d.name, b.Dead, count.bad)
-		}
-		if d.exact && b.Delivered > count.arrived {
-			h.fail("status", "%s shows %d records as delivered, but its endpoint has %d",
-				d.name, b.Delivered, count.arrived)
-		}
-	}
-}
-
-type counts struct {
-	sent, acked int64 // of the records that are routed to the destination
-	lacking     int64 // acked, and not there
-	arrived     int64
-	bad         int64 // in the whole history
-}
-
-func (h *history) count(d *destination) (n counts) {
-	for i, r := range h.model.records {
-		c := d.claims[i]
-		if r.bad {
-			n.bad++
-		}
-		if c.stage != absent {
-			n.arrived++
-		}
-		if !c.routed {
-			continue
-		}
-		n.sent++
-		if r.acked {
-			n.acked++
-		}
-		if r.acked && c.stage == absent {
-			n.lacking++
-		}
-	}
-	return n
-}
-
-// checkIdleBalance compares the balance of a sink that has nothing left with the producers and the endpoint.
-func (h *history) checkIdleBalance(d *destination, b admin.Balance) {
-	if !d.exact {
-		return
-	}
-	count := h.count(d)
-	if b.Stored < count.acked || b.Stored > count.sent+d.splitTwins {
-		h.fail("balance", "%s shows %d records as stored, but %d were acked and %d sent",
-			d.name, b.Stored, count.acked, count.sent)
-	}
-	if count.lacking > b.GivenUp {
-		h.fail("loss", "%s lacks %d acked records, but has counted %d as given up", d.name, count.lacking, b.GivenUp)
 	}
 }
 
@@ -184,6 +118,8 @@ func (h *history) awaitIdle(d *destination) {
 	if h.disk.isFull {
 		return
 	}
+	h.model.checkLastArrivals(d)
+	h.resumeBalances(st)
 	d.advance(arrived, confirmed)
 	d.calm = true
 	d.troubled = false

@@ -68,7 +68,11 @@ var events = []string{
 
 // neverTogether lists the pairs that cannot be active together, with the reason.
 var neverTogether = map[pair]string{
-	pairOf("merge", "rescue"): "each ends with every record delivered",
+	pairOf("merge", "rescue"):             "each ends with every record delivered",
+	pairOf("order key", "strict order"):   "a sink has one order",
+	pairOf("spill", "fresh first"):        "only an order key spills",
+	pairOf("order key", "fresh first"):    "a sink has one order",
+	pairOf("strict order", "fresh first"): "a sink has one order",
 }
 
 type pair [2]string
@@ -81,7 +85,7 @@ type pairSet map[pair]int
 // activity follows the features of one history.
 type activity struct {
 	pairs  pairSet
-	states []string // in the last status
+	states [destinations][]string // in the last status
 	// touched has, for each event, the records that each destination lacked when it last happened.
 	touched map[string][destinations][]*record
 }
@@ -92,7 +96,7 @@ func newActivity() activity {
 
 // observe notes the features that are active in a status.
 func (h *history) observe(st *admin.Status) {
-	h.activity.states = nil
+	clear(h.activity.states[:])
 	for _, d := range h.model.sinks() {
 		v := view{h, d, st, h.stateOf(st, d), h.model.missing(d)}
 		if isIdle(v.sink) {
@@ -100,7 +104,7 @@ func (h *history) observe(st *admin.Status) {
 		}
 		for _, s := range states {
 			if s.isActive(v) {
-				h.activity.states = append(h.activity.states, s.name)
+				h.activity.states[d.slot] = append(h.activity.states[d.slot], s.name)
 			}
 		}
 	}
@@ -118,16 +122,21 @@ func (h *history) happen(event string) {
 }
 
 func (h *history) notePairs() {
-	active := slices.Clone(h.activity.states)
+	for _, d := range h.model.sinks() {
+		h.notePairsAt(d)
+	}
+}
+
+// notePairsAt pairs the features that the records of one sink have met.
+func (h *history) notePairsAt(d *destination) {
+	isMissing := func(r *record) bool {
+		c := d.claims[r.number]
+		return c.routed && c.stage == absent && !c.mayBeLost
+	}
+	active := slices.Clone(h.activity.states[d.slot])
 	for event, touched := range h.activity.touched {
-		for _, d := range h.model.sinks() {
-			isMissing := func(r *record) bool {
-				c := d.claims[r.number]
-				return c.routed && c.stage == absent && !c.mayBeLost
-			}
-			if slices.ContainsFunc(touched[d.slot], isMissing) {
-				active = append(active, event)
-			}
+		if slices.ContainsFunc(touched[d.slot], isMissing) {
+			active = append(active, event)
 		}
 	}
 	slices.Sort(active)

@@ -74,7 +74,7 @@ func (h *history) restore(_ *destination, variant int) {
 	h.stop()
 	h.replaceData(h.backup.dir)
 	for _, d := range h.model.sinks() {
-		d.exact = false
+		h.suspendBalance(d)
 		d.troubled = true
 		d.allowRepeats()
 		d.backlogBound = h.backup.bound
@@ -130,9 +130,10 @@ func (h *history) merge(d *destination, variant int) {
 
 func (h *history) allowMergeCosts() {
 	h.hasMerged = true
+	h.isMerging = true
 	h.walBound = 2 * h.storedBound
 	for _, d := range h.model.sinks() {
-		d.exact = false
+		h.suspendBalance(d)
 		d.allowRepeats()
 		d.allowDisorder()
 		d.troubled = true
@@ -141,11 +142,13 @@ func (h *history) allowMergeCosts() {
 	h.noteLimits()
 }
 
-// deliverMerged starts without order keys, by which the letters of one directory could block the other's backlog.
+// deliverMerged starts without order keys if there are letters, which could block the other directory's backlog.
 func (h *history) deliverMerged() {
+	letters, err := filepath.Glob(filepath.Join(h.disk.realDir(), "deadletter*", "letters_*"))
+	h.must(err)
 	var keyed []*destination
 	for _, d := range h.model.sinks() {
-		if d.isKeyed() {
+		if d.isKeyed() && len(letters) > 0 {
 			keyed = append(keyed, d)
 			delete(d.settings, "drain.order_key")
 		}
@@ -156,6 +159,8 @@ func (h *history) deliverMerged() {
 		d.settings["drain.order_key"] = orderKey
 	}
 	h.reload()
+	h.status()
+	h.isMerging = false
 }
 
 // rescue replays the disk of a machine that has died. If the replays succeed, they must have sent every record, and a
@@ -171,16 +176,16 @@ func (h *history) rescue(*destination, int) {
 		d.repair()
 		d.allowRepeats()
 		status, output := h.try("replay --since all --include-undelivered --sink " + d.name)
-		if status != 0 && d.exact && !h.hadDiskFault {
-			h.fail("exit", "the rescue of the sink %s failed, although its endpoint is healthy:\n%s", d.name, output)
-		}
+		h.checkReplayStatus(rescueSucceeds, d, status, output)
 		isComplete = isComplete && status == 0
-		d.exact = false
+		h.suspendBalance(d)
 	}
 	if isComplete && !hasRemovedSinks {
 		h.wantNothingMissing("the replays of a rescue have succeeded")
 		h.must(os.RemoveAll(h.disk.realDir()))
 		h.backup = nil
+		h.hasMerged = false
+		h.hadDiskFault = false
 	}
 	h.start()
 }

@@ -77,7 +77,7 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 	}
 	for _, d := range h.model.sinks() {
 		old := &before[d.slot]
-		d.exact = false
+		h.suspendBalance(d)
 		d.backlogBound = slowest
 		isGained := func(source string) bool { return d.selects(source) && !old.selects(source) }
 		gainsSource := slices.ContainsFunc(h.settings.sources(), isGained)
@@ -135,6 +135,7 @@ func (h *history) handOver(old, d *destination) {
 		c.unordered = true
 		for _, heir := range h.model.sinks() {
 			if isOwed && heir.selects(r.source) && !heir.claims[i].routed {
+				heir.claims[i].inherited = true
 				heir.claims[i].routed = true
 				heir.claims[i].unordered = true
 			}

@@ -209,6 +209,7 @@ func (h *history) noteCrash() {
 	for _, d := range h.model.sinks() {
 		d.calm = false
 		d.storedAtCrash = len(h.model.records)
+		d.base.unsettled = d.base.balance.GivenUp
 		d.advance(confirmed, arrived)
 	}
 }
