@@ -89,6 +89,60 @@ func TestALossIsLoggedAndCountedAfterRestarts(t *testing.T) {
 	}
 }
 
+func TestALossInTheQueueIsCountedOnceAndFreesItsKey(t *testing.T) {
+	for name, harm := range map[string]func(t *testing.T, file string){
+		"a removed file": func(t *testing.T, file string) { must(t, os.Remove(file)) },
+		"a cut file":     func(t *testing.T, file string) { must(t, os.Truncate(file, 600)) },
+		"changed bytes": func(t *testing.T, file string) {
+			stored, err := os.ReadFile(file)
+			must(t, err)
+			must(t, os.WriteFile(file, bytes.ReplaceAll(stored, []byte("stuck"), []byte("stock")), 0o600))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T, dir string) {
+				to := &receiver{answer: func(ctx context.Context, payload string) error {
+					if strings.Contains(payload, "stuck") {
+						return down(ctx, payload)
+					}
+					return nil
+				}}
+				options := spool.Options{OrderKey: "{.key}"}
+				q, out := open(t, dir, to, options)
+				push(t, q, `{"key":"a","is":"stuck"}`)
+				stored := int64(1)
+				for i := 0; !strings.Contains(out.String(), "parked") || i < 30; i++ {
+					push(t, q, fmt.Sprintf(`{"key":"a","n":%d}`, i))
+					push(t, q, fmt.Sprintf(`{"key":"b","n":%d}`, i))
+					stored += 2
+					time.Sleep(time.Second)
+				}
+				synctest.Wait()
+				harm(t, filesOf(t, dir, "deadletter/letters_*")[0])
+				push(t, q, `{"key":"a","is":"last"}`)
+				stored++
+				time.Sleep(5 * time.Minute)
+				synctest.Wait()
+				out.Want(t, "level=ERROR", "records are lost")
+				running := q.Stats()
+				missing := stored - int64(len(to.accepted))
+				if running.Lost != missing || name == "changed bytes" && missing != 1 {
+					t.Fatalf("%d records are missing, and the counts are %+v", missing, running)
+				}
+				if last := to.accepted[len(to.accepted)-1]; !strings.Contains(last, "last") {
+					t.Errorf("the key has ended on %s", last)
+				}
+				must(t, q.Close())
+				q, _ = open(t, dir, to, options)
+				wait(t, q)
+				if st := q.Stats(); st.Lost != running.Lost || st.Delivered != running.Delivered {
+					t.Errorf("a restart changes %+v to %+v", running, st)
+				}
+			})
+		})
+	}
+}
+
 func TestDamageToAParkedRecordIsLoggedAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, dir string) {
 		to := &receiver{answer: func(ctx context.Context, payload string) error {

@@ -16,15 +16,17 @@ const maxCopiedFiles = 4
 const minCopyPause, maxCopyPause = time.Second, time.Minute
 
 // Compact does what each change of the store does besides: it frees the space of removed letters, and restores the
-// reserve for a full disk. Call it now and then, because the last change may have failed to. It does no I/O unless
-// there is such work. It returns what still fails.
+// reserve for a full disk. Call it now and then, because the last change may have failed to. It also takes the
+// letters out of the store whose file is gone, or that a read has found damaged; see Stats.Lost. An empty store
+// without such work does no I/O. It returns what still fails.
 func (s *Store) Compact(ctx context.Context) error {
 	if err := s.beginWrite(ctx); err != nil {
 		return err
 	}
 	defer func() { <-s.writeLock }()
+	unverified := s.verifyLocked()
 	s.compactLocked()
-	return errors.Join(s.Stats().CleanError, s.resizeReserveLocked(s.reserveFor(nil)))
+	return errors.Join(unverified, s.Stats().CleanError, s.resizeReserveLocked(s.reserveFor(nil)))
 }
 
 // compactLocked reclaims space from the oldest files, and keeps the outcome for Stats. The caller holds writeLock.
@@ -113,9 +115,8 @@ func (s *Store) copyLiveLocked(f *file) error {
 	s.eachIn(f, f.size, 0, func(entry) bool { return true }, func(l Letter, err error) bool {
 		if err != nil {
 			s.mu.Lock()
-			if !f.damaged {
-				f.damaged = true
-				s.damages++
+			if f.suspect { // otherwise a read has failed
+				s.noteDamageLocked(f, 1)
 			}
 			s.mu.Unlock()
 			return true

@@ -126,6 +126,7 @@ type Store struct {
 	// After a failure, compaction copies no file before copyAt. copyPause is how long that was.
 	copyAt    time.Time
 	copyPause time.Duration
+	listAt    time.Time // when to compare the files with the directory
 
 	mu         sync.Mutex // never held during I/O
 	closed     bool
@@ -137,6 +138,7 @@ type Store struct {
 	version    uint64      // incremented by each requeue
 	changed    event.Event // fires on requeue and on Close
 	damages    int
+	lost       int64
 	iterators  int    // iterations in progress
 	rewriteTo  uint64 // files up to this number are compacted whatever their garbage
 	reserved   int64  // size of the reserve; changed only with writeLock held too
@@ -255,6 +257,8 @@ type Stats struct {
 	FileBytes    int64
 	ReserveBytes int64
 	Damages      int // regions that fail verification
+	// Lost counts the letters that Compact has found damaged or removed since Open.
+	Lost int64
 	// CleanError is why the last compaction failed, or nil. Later changes and Compact try again.
 	CleanError error
 	Backlog    Backlog
@@ -271,7 +275,7 @@ func (s *Store) Stats() Stats {
 		Letters: all.Letters, Bytes: all.Charged, MaxBytes: s.maxBytes, byKind: s.total,
 		Requeued: s.total[Requeued].Letters, Parked: s.total.of(Failed, Blocked, Spilled).Letters,
 		Backlog: backlogOf(s.total[Spilled]), Files: len(s.files), Damages: s.damages, CleanError: s.compactErr,
-		ReserveBytes: s.reserved,
+		ReserveBytes: s.reserved, Lost: s.lost,
 	}
 	for _, f := range s.files {
 		st.FileBytes += f.size

@@ -32,6 +32,8 @@ type file struct {
 	live       int   // number of live letters
 	bytes      int64 // their total size
 	damaged    bool
+	regions    int  // its share of Store.damages
+	suspect    bool // see verify.go
 	readFailed bool // reads failed, so a later Open may find more letters
 	locked     bool // a key was missing for some of its groups
 	opaque     bool // for all of them, so compaction passes it by

@@ -70,28 +70,47 @@ func (s *Store) nextFile(number uint64, want func(*file) bool) (*file, int64) {
 // It returns false if yield did.
 func (s *Store) eachIn(f *file, size int64, from uint32, want func(entry) bool, yield func(Letter, error) bool) bool {
 	handle, done, err := s.handleOf(f)
+	if errors.Is(err, fs.ErrNotExist) {
+		s.setSuspect(f, true)
+		return true
+	}
 	if err != nil {
-		return errors.Is(err, fs.ErrNotExist) || yield(Letter{}, err)
+		return yield(Letter{}, err)
 	}
 	defer done() // read-only
 	w, _, err := openWalker(f.name, handle, size, s.opts.Codec)
+	if isDamagedHeader(w, err) {
+		s.setSuspect(f, true)
+	}
 	if err != nil {
 		return yield(Letter{}, err)
 	}
 	w.skipTo(from)
+	live := 0
 	for it, ok := w.next(); ok; it, ok = w.next() {
 		switch {
 		case it.damage != nil:
+			if !it.locked && w.readErr == nil {
+				s.setSuspect(f, true)
+			}
 			if !(it.tail && s.opts.ReadOnly) && !yield(Letter{}, it.damage) {
 				return false
 			}
 		case it.letter != nil:
 			e, ok := s.liveEntry(f, it)
+			if ok {
+				live++
+			}
 			e.wait.describe(it.letter)
 			if ok && want(e) && !yield(*it.letter, nil) {
 				return false
 			}
 		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if live < f.live && w.readErr == nil { // zeros at the end of a file look like a clean end
+		f.suspect = true
 	}
 	return true
 }

@@ -80,8 +80,8 @@ func (s *Store) loadFile(f *file, last bool) error {
 		if empty {
 			return s.discard(f) // left by a crash before the first letter was written
 		}
-		f.damaged, f.readFailed = true, w != nil
-		s.damages++
+		f.readFailed = w != nil
+		s.noteDamageLocked(f, 1)
 		return nil
 	}
 	if err != nil {
@@ -116,8 +116,7 @@ func (s *Store) apply(f *file, it item, growing bool) {
 		f.locked = true
 	case it.damage != nil:
 		if !it.tail || !growing {
-			f.damaged = true
-			s.damages++
+			s.noteDamageLocked(f, f.regions+1)
 		}
 	case it.letter == nil:
 		for i := range len(it.ids) / 32 {

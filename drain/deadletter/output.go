@@ -7,6 +7,8 @@ import (
 	"io"
 	"syscall"
 
+	"github.com/weir-agent/weir/internal/storage/readback"
+	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -72,6 +74,9 @@ func (s *Store) appendGroupLocked(add func(g *segment.Group)) (*file, int64, err
 	if err == nil {
 		err = o.handle.SyncData()
 	}
+	if err == nil {
+		err = s.checkName(o, start, start+int64(len(b)))
+	}
 	if err != nil {
 		_ = o.handle.Truncate(start) // if half a group stays, the next run reports it as damage
 		return nil, 0, fmt.Errorf("deadletter: write %s: %w", o.file.name, errors.Join(err, s.closeOutputLocked()))
@@ -85,6 +90,15 @@ func (s *Store) appendGroupLocked(add func(g *segment.Group)) (*file, int64, err
 	o.file.size = o.end
 	s.mu.Unlock()
 	return o.file, int64(len(b)) - segment.GroupHeaderBytes, nil
+}
+
+// checkName returns nil if the next Open would find that part of the active file. Some mounts misreport link counts.
+func (s *Store) checkName(o *output, from, to int64) error {
+	err := segfile.HasName(o.handle)
+	if err != nil && readback.Through(s.fs, o.file.name, o.handle, from, to) {
+		return nil
+	}
+	return err
 }
 
 // createLocked creates the next file and syncs its header and directory entry. The caller holds

@@ -90,9 +90,11 @@ func (s *Store) read(refs []Ref, maxBytes int, want func(entry) bool) ([]*Letter
 	}
 	wanted, files := make(map[key]int, len(refs)), map[uint64]*span{}
 	var shard int32
+	var entries []entry // parallel to letters
 	s.mu.Lock()
 	for i, r := range refs {
-		if e, ok := s.index[r.key]; ok && want(e) {
+		e, ok := s.index[r.key]
+		if ok && want(e) {
 			if maxBytes -= int(e.bytes); len(wanted) > 0 && (maxBytes < 0 || e.shard != shard) {
 				break
 			}
@@ -107,6 +109,7 @@ func (s *Store) read(refs []Ref, maxBytes int, want func(entry) bool) ([]*Letter
 			in.letters++
 		}
 		letters = append(letters, nil)
+		entries = append(entries, e)
 	}
 	s.mu.Unlock()
 	var failed error
@@ -125,6 +128,14 @@ func (s *Store) read(refs []Ref, maxBytes int, want func(entry) bool) ([]*Letter
 	}
 	if len(wanted) == 0 { // any damage is elsewhere
 		return letters, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k, i := range wanted {
+		isUnchanged := s.index[k] == entries[i]
+		if isUnchanged && failed == nil {
+			failed = &CorruptError{File: fileName(entries[i].file), Reason: "the file is gone, or has lost its end"}
+		}
 	}
 	return letters, failed
 }

@@ -65,6 +65,7 @@ type Account struct {
 	closed       bool
 	lastAccepted time.Time
 	redelivered  int64              // letters, since the start
+	lostLetters  int64              // the part of the store's Stats.Lost that the tally has
 	removing     map[record.ID]bool // the letters in Shard.acceptedEarly that are about to leave the store
 }
 
@@ -186,6 +187,7 @@ func (a *Account) Count(kind tally.Kind, n uint64) {
 // Acknowledge durably ends the report of the losses so far. They stay in the balance.
 func (a *Account) Acknowledge() error {
 	a.mu.Lock()
+	a.observeLettersLocked()
 	a.noteUnknownLocked()
 	for _, s := range a.shards {
 		s.tally.Unacknowledged = tally.Counts{}

@@ -88,6 +88,7 @@ func (a *Account) findOverlaps() {
 // observeLettersLocked keeps the count of the letters in the tally, where version 1.2.0 expects it after a rollback.
 func (a *Account) observeLettersLocked() {
 	first, now := a.shards[0], a.opts.Letters.Stats()
+	a.countLostLettersLocked(now)
 	if first.tally.Store.Letters != uint64(now.Letters) {
 		first.tally.Store.Letters = uint64(now.Letters)
 		first.noteLocked()

@@ -62,6 +62,30 @@ func (a *Account) reconcileLetters() {
 	}
 }
 
+// countLostLettersLocked counts what the queue has lost since the start. As at a start, the shortfall decides: a lost
+// letter is no lost record if the log still has it, or if its delivery is counted already.
+func (a *Account) countLostLettersLocked(now deadletter.Stats) {
+	first := a.shards[0]
+	store := &first.tally.Store
+	if uint64(now.Damages) > store.Damages {
+		store.Damages = uint64(now.Damages)
+		first.noteLocked()
+	}
+	if now.Lost == a.lostLetters {
+		return
+	}
+	missing := min(now.Lost-a.lostLetters, a.shortfallLocked()-int64(store.Unknown))
+	if missing <= 0 {
+		return
+	}
+	a.lostLetters += missing
+	first.addLocked(tally.Outcome{Kind: tally.Vanished, Records: uint64(missing)})
+	a.doubtFinishedLocked()
+	for _, s := range a.shards {
+		s.noteLocked()
+	}
+}
+
 // noteUnknownLocked stores a rise in the number of unknown records.
 func (a *Account) noteUnknownLocked() {
 	store := &a.shards[0].tally.Store
