@@ -207,6 +207,17 @@ func TestDeliveryResumesAfterOutage(t *testing.T) {
 		t.Errorf("without a server: %+v", o)
 	}
 	server.Restart()
+	for _, variable := range []string{"read_only", "tx_read_only"} {
+		server.Exec("SET GLOBAL " + variable + " = 1")
+		o := s.Deliver(t.Context(), b)[9]
+		if o.Verdict != sinks.Retry || !strings.HasPrefix(o.Reason, "the server is read-only") {
+			t.Errorf("with %s: %+v", variable, o)
+		}
+		if open := s.db.Stats().OpenConnections; open > 0 {
+			t.Errorf("with %s, %d connections stay with a server that a failover may have demoted", variable, open)
+		}
+		server.Exec("SET GLOBAL " + variable + " = 0")
+	}
 	sinktest.DeliverAll(t, s, b)
 	all := sinktest.UnderKills(t, s, 3, server.Kill, server.Restart)
 	sinktest.WantOnce(t, server.Stored(), append(all, b)...)

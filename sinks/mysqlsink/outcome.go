@@ -28,7 +28,11 @@ func outcomeOf(err error) sinks.Outcome {
 		o.Verdict = sinks.Split
 	} else if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		o.Verdict = verdictOf(e)
-		o.Reason = sqlsink.Reason(fmt.Sprintf("error %d (%s): %s", e.Number, e.SQLState[:], withoutValues(e)), err)
+		text := fmt.Sprintf("error %d (%s): %s", e.Number, e.SQLState[:], withoutValues(e))
+		if isReadOnly(e) {
+			text = "the server is read-only: " + text
+		}
+		o.Reason = sqlsink.Reason(text, err)
 	}
 	return o
 }
@@ -53,6 +57,16 @@ func withoutValues(e *mysql.MySQLError) string {
 		return redact.Quoted(e.Message)
 	}
 	return e.Message
+}
+
+func isReadOnly(e *mysql.MySQLError) bool {
+	switch e.Number {
+	case 1792, 1836: // a read-only transaction, read-only mode
+		return true
+	case 1290: // some option prevents the statement
+		return strings.Contains(e.Message, "read-only")
+	}
+	return false
 }
 
 func isFromTrigger(e *mysql.MySQLError) bool {

@@ -119,7 +119,7 @@ func (s *Sink) newConnector(sess *session) (driver.Connector, error) {
 	// Interpolation needs only one round trip per batch. MaxAllowedPacket 0 makes the client fetch
 	// the server's limit and enforce it.
 	c.InterpolateParams, c.MaxAllowedPacket = true, 0
-	c.RejectReadOnly = true // reconnect after a failover to find the writable server
+	// RejectReadOnly stays off, because it hides the server's error. insert discards that connection itself.
 	// Without strict mode, the server silently alters values to make them fit.
 	c.Params = map[string]string{"sql_mode": "'STRICT_ALL_TABLES'", "time_zone": "'+00:00'"}
 	c.Params["autocommit"] = "1" // if the server's default is 0, no INSERT would ever be committed
