@@ -81,6 +81,8 @@ type Abilities struct {
 	Identity string
 	// Fallback, unless it is nil, returns why the sink is not using its preferred way at present, or "".
 	Fallback func() string
+	// Hints, unless it is nil, returns advice about the destination's settings, for the status. It must not block.
+	Hints func() []string
 	// FieldFallbacks, unless it is nil, counts the missing or odd fields that the sink has replaced.
 	FieldFallbacks func() uint64
 	// UnmatchedFields, unless it is nil, names the configured fields without a fallback that records have stopped

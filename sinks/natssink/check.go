@@ -12,15 +12,41 @@ import (
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
-// recheckAfter is how long a connection relies on its check of a stream.
-const recheckAfter = time.Minute
+// How long a connection relies on its check of a stream. Consumers come and go more often than settings change.
+const (
+	recheckAfter         = time.Minute
+	recheckInterestAfter = 5 * time.Second
+)
 
-// checkStream returns an error if a stream of subject acks messages that it does not keep. If the
-// stream cannot be looked up, the publish decides.
-func (c *connection) checkStream(ctx context.Context, subject string, o *Options) error {
-	at, known := c.checked.Load(subject)
-	if o.AcceptLoss || c.mayLook.Err() != nil || known && time.Since(at.(time.Time)) < recheckAfter {
-		return nil
+// streamView is what a lookup has shown of a stream.
+type streamView struct {
+	config       jetstream.StreamConfig
+	interest     *interest // or nil
+	isListDenied bool
+}
+
+// drops reports whether the stream is known to ack a message on that subject without keeping it.
+func (v *streamView) drops(subject string) bool {
+	return v.interest != nil && !v.interest.has(subject) && matchesAny(v.config.Subjects, subject)
+}
+
+// passedCheck has the streams of a subject, none of which needs a hold.
+type passedCheck struct {
+	streams []*streamView
+	until   time.Time
+}
+
+// checkStreams returns the streams of subject, or an error if one acks messages that it does not keep. If a stream
+// cannot be looked up, the publish decides. isFixed says that all records have this subject. Otherwise a consumer's
+// filter may be meant to drop some.
+func (c *connection) checkStreams(ctx context.Context, subject string, isFixed bool, o *Options) ([]*streamView, error) {
+	if o.AcceptLoss || c.mayLook.Err() != nil {
+		return nil, nil
+	}
+	stored, _ := c.checked.Load(subject)
+	last, known := stored.(passedCheck)
+	if time.Now().Before(last.until) {
+		return last.streams, nil
 	}
 	limit := o.AckTimeout / 4 // a cluster without a leader does not answer, although its streams may work
 	if known {
@@ -34,20 +60,31 @@ func (c *connection) checkStream(ctx context.Context, subject string, o *Options
 	for name := range names.Name() {
 		found = append(found, name)
 	}
+	check := passedCheck{until: time.Now().Add(recheckAfter)}
 	for _, name := range found {
 		stream, err := c.js.Stream(ctx, name)
 		if err != nil {
 			continue
 		}
-		if why := loses(stream.CachedInfo()); why != "" {
-			return &setup.ConfigError{Section: section, Err: fmt.Errorf("subject: the stream %s %s, or set accept_loss",
-				name, why)}
+		view := &streamView{config: stream.CachedInfo().Config, interest: c.interestOf(ctx, stream)}
+		view.isListDenied = c.mayList.Err() != nil
+		why := loses(stream.CachedInfo())
+		if why == "" && isFixed && view.drops(subject) {
+			why = "drops every message, because it has interest retention and no consumer for " + subject + ": add one"
 		}
+		if why != "" {
+			err := fmt.Errorf("subject: the stream %s %s, or set accept_loss", name, why)
+			return nil, &setup.ConfigError{Section: section, Err: err}
+		}
+		if view.interest != nil {
+			check.until = time.Now().Add(recheckInterestAfter)
+		}
+		check.streams = append(check.streams, view)
 	}
 	if len(found) > 0 || names.Err() != nil {
-		c.checked.Store(subject, time.Now())
+		c.checked.Store(subject, check)
 	}
-	return nil
+	return check.streams, nil
 }
 
 // loses says how a stream loses acked messages and what to do about it, or returns "".

@@ -81,7 +81,10 @@ type connection struct {
 	// mayLook is canceled when the server denies a lookup.
 	mayLook context.Context
 	denied  context.CancelFunc
-	checked sync.Map // when each subject's stream was checked
+	// mayList is the same for lists of consumers, which need a permission of their own.
+	mayList    context.Context
+	listDenied context.CancelFunc
+	checked    sync.Map // the last passedCheck of each subject
 
 	mu        sync.Mutex
 	serverErr error // the server error that caused an abort; guarded by mu
@@ -99,6 +102,7 @@ func (s *Sink) open() (*connection, error) {
 		closed: make(chan struct{}),
 	}
 	c.mayLook, c.denied = context.WithCancel(context.Background())
+	c.mayList, c.listDenied = context.WithCancel(context.Background())
 	// The dialer's context covers only the dial. Close must also interrupt the login.
 	defer context.AfterFunc(s.ctx, c.abort)()
 	opts := append(authOptions,
@@ -135,6 +139,10 @@ func (s *Sink) open() (*connection, error) {
 // connection, because the pending acks will never arrive.
 func (c *connection) onAsyncError(err error) {
 	text := err.Error()
+	if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(text, `"`+consumerList) {
+		c.listDenied()
+		return
+	}
 	if errors.Is(err, nats.ErrPermissionViolation) && strings.Contains(text, `"$JS.API.`) {
 		c.denied()
 		return // caused by a lookup, which tolerates getting no reply

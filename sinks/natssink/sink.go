@@ -45,6 +45,7 @@ type Sink struct {
 	opts    Options
 	fields  *field.Reader
 	subject field.Template
+	hints   hints
 	// publishOpts apply to every message. They disable the client's retries, because the drain
 	// retries.
 	publishOpts []jetstream.PublishOpt
@@ -103,7 +104,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched,
-		Timeout: s.opts.AckTimeout,
+		Timeout: s.opts.AckTimeout, Hints: s.hints.list, LogTo: s.hints.log.Store,
 	}
 }
 
@@ -147,8 +148,12 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	subjects, filters := s.subjectsOf(b)
 	a.Share(c.dialer.conns.All, &s.pending, b)
 	for _, filter := range filters {
-		if err := c.checkStream(ctx, filter, &s.opts); err != nil {
+		streams, err := c.checkStreams(ctx, filter, !s.subject.HasFields(), &s.opts)
+		if err != nil {
 			return sinks.Same(len(b.Records), a.Mark(outcomeOf(err)))
+		}
+		for _, stream := range streams {
+			s.hints.observe(stream, subjects)
 		}
 	}
 	a.Sending()

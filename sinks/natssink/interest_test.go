@@ -1,0 +1,98 @@
+//go:build !nonats
+
+package natssink
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/natssink/natstest"
+	"github.com/weir-agent/weir/sinks/sinktest"
+)
+
+func replaceStream(t *testing.T, js jetstream.JetStream, c jetstream.StreamConfig, filters ...string) {
+	t.Helper()
+	_ = js.DeleteStream(t.Context(), "S") // there is none at first
+	c.Name = "S"
+	c.Subjects = []string{"s.>"}
+	natstest.AddStream(t, js, c)
+	consumer := jetstream.ConsumerConfig{Durable: "c", FilterSubjects: filters}
+	if len(filters) == 1 {
+		consumer = jetstream.ConsumerConfig{Durable: "c", FilterSubject: filters[0]}
+	}
+	if _, err := js.CreateConsumer(t.Context(), "S", consumer); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The server is the oracle: the sink holds or hints exactly if the stream would drop a record.
+func TestADropIsHeldOrHinted(t *testing.T) {
+	server := natstest.Start(t, "")
+	js := natstest.Connect(t, server.URL())
+	byInterest := jetstream.StreamConfig{Retention: jetstream.InterestPolicy}
+	renaming := byInterest
+	renaming.SubjectTransform = &jetstream.SubjectTransformConfig{Source: "s.>", Destination: "s.new.>"}
+	batch := sinktest.BatchOf(`{"k":"a"}`, `{"k":"a","n":2}`)
+	for _, c := range []struct {
+		stream  jetstream.StreamConfig
+		filters string
+	}{
+		{byInterest, ""},
+		{byInterest, "s.x.a"},
+		{byInterest, "s.x.b"},
+		{byInterest, "s.*"},
+		{byInterest, "s.*.a"},
+		{byInterest, "s.x.>"},
+		{byInterest, "s.x.a.>"},
+		{byInterest, "s.y s.x.*"},
+		{byInterest, "s.y s.z.*"},
+		{renaming, "s.new.>"},
+		{jetstream.StreamConfig{Retention: jetstream.WorkQueuePolicy}, "s.y"},
+		{jetstream.StreamConfig{MaxMsgsPerSubject: 1}, ""},
+		{jetstream.StreamConfig{MaxMsgsPerSubject: 1, Discard: jetstream.DiscardNew}, ""},
+		{jetstream.StreamConfig{MaxMsgsPerSubject: 2, Discard: jetstream.DiscardNew, DiscardNewPerSubject: true}, ""},
+	} {
+		replaceStream(t, js, c.stream, strings.Fields(c.filters)...)
+		sinktest.DeliverAll(t, sinktest.Open(t, New, Options{URL: server.URL(), Subject: "s.x.a", AcceptLoss: true}), batch)
+		kept := natstest.Info(t, js, "S").State.Msgs
+		for subject, mustHold := range map[string]bool{"s.x.a": kept == 0, "s.x.{.k}": false} {
+			s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: subject})
+			var log strings.Builder
+			s.Abilities().LogTo(slog.New(slog.NewTextHandler(&log, nil)))
+			s.Deliver(t.Context(), batch)
+			o := s.Deliver(t.Context(), batch)[0]
+			hints := s.Abilities().Hints()
+			mustHint := kept < 2 && !mustHold
+			isHeld := o.Verdict == sinks.Hold && o.Unsent
+			if isHeld != mustHold || (len(hints) > 0) != mustHint || strings.Count(log.String(), "\n") != len(hints) {
+				t.Errorf("%s, filters %q, %d of 2 kept: %+v, hints %q, log %q", subject, c.filters, kept, o, hints, &log)
+			}
+		}
+	}
+}
+
+func TestAUserWhoMayNotListConsumersKeepsTheOtherChecks(t *testing.T) {
+	server := natstest.Start(t, `no_auth_user: weir
+		authorization { users: [
+			{user: admin, password: admin}
+			{user: weir, password: weir, permissions: {publish: {deny: "$JS.API.CONSUMER.>"}}}
+		] }
+	`)
+	js := natstest.Connect(t, server.URL(), nats.UserInfo("admin", "admin"))
+	replaceStream(t, js, jetstream.StreamConfig{Retention: jetstream.InterestPolicy})
+	s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: "s.x"})
+	sinktest.DeliverAll(t, s, sinktest.BatchOf("a"))
+	if hints := s.Abilities().Hints(); len(hints) != 1 || !strings.Contains(hints[0], consumerList) {
+		t.Errorf("the hints are %q", hints)
+	}
+	replaceStream(t, js, jetstream.StreamConfig{Storage: jetstream.MemoryStorage})
+	s.current.connection.checked.Clear()
+	if o := s.Deliver(t.Context(), sinktest.BatchOf("b"))[0]; o.Verdict != sinks.Hold {
+		t.Errorf("with a stream in memory: %+v", o)
+	}
+}
