@@ -5,6 +5,7 @@ package vfs
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"math/bits"
@@ -254,6 +255,8 @@ type dirLock struct {
 	dir  *Dir
 	name string
 	file *os.File
+	// lease is file if a server can take the lock away, and otherwise nil.
+	lease io.ReaderAt
 }
 
 func (l *dirLock) take() (err error) {
@@ -270,6 +273,10 @@ func (l *dirLock) take() (err error) {
 		return errors.Join(filesystem.ExplainLock(err, l.dir.path), f.Close())
 	}
 	l.file = f
+	l.lease = nil
+	if l.name != "." && watchLease(f) {
+		l.lease = f
+	}
 	return nil
 }
 
@@ -284,10 +291,16 @@ func (l *dirLock) Check() error {
 		return pathError("lock", l.name, err)
 	}
 	held, err := l.file.Stat()
+	isStale := errors.Is(err, unix.ESTALE) // another NFS client has removed it
 	switch {
-	case err != nil:
+	case err != nil && !isStale:
 	case current != nil && os.SameFile(current, held):
-		return nil
+		if l.lease != nil {
+			err = checkLease(l.lease)
+		}
+		if err == nil {
+			return nil
+		}
 	case l.name == ".":
 		err = ErrMoved
 	default:
@@ -295,6 +308,9 @@ func (l *dirLock) Check() error {
 		if err = l.take(); err == nil {
 			old.Close() // nothing was written to it
 			return nil
+		}
+		if errors.Is(err, ErrLocked) {
+			err = lostLockError{ErrLocked}
 		}
 	}
 	return pathError("lock", l.name, err)

@@ -58,7 +58,7 @@ type Lock interface {
 	io.Closer
 	// Check returns nil if the lock still excludes other processes. It recreates and relocks a
 	// deleted lock file. It returns ErrMoved if a locked directory was removed, moved or replaced,
-	// because data written there might never be found again.
+	// because data written there might never be found again. So it does if the lock is lost.
 	Check() error
 }
 
