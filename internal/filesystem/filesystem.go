@@ -4,6 +4,7 @@
 package filesystem
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,14 +16,25 @@ type Type string
 
 // Of returns the type of the file system that has path, or would have it once it is created.
 func Of(path string) Type {
+	t, _ := typeOf(existing(path)) // it is empty after an error
+	return t
+}
+
+// AckCaveat is like Type.AckCaveat for the file system of a directory, but also knows what an overlay writes to.
+func AckCaveat(dir string) string {
+	return cmp.Or(Of(dir).AckCaveat(), mountCaveat(existing(dir)))
+}
+
+// existing returns path or its nearest parent that exists.
+func existing(path string) string {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return ""
 	}
 	for {
-		t, err := typeOf(path)
+		_, err := os.Stat(path)
 		if err == nil || path == filepath.Dir(path) {
-			return t
+			return path
 		}
 		path = filepath.Dir(path)
 	}
@@ -41,11 +53,11 @@ const (
 func (t Type) family() family {
 	name, _, _ := strings.Cut(string(t), ".")
 	switch name {
-	case "tmpfs", "ramfs", "devtmpfs":
+	case "tmpfs", "ramfs", "devtmpfs", "rootfs":
 		return memory
 	case "fuse", "fuseblk", "virtiofs", "macfuse", "osxfuse":
 		return fuse
-	case "nfs", "nfs4", "cifs", "smb3", "smbfs", "9p", "ceph", "vboxsf", "afpfs", "webdav":
+	case "nfs", "nfs4", "cifs", "smb3", "smbfs", "9p", "ceph", "vboxsf", "afpfs", "webdav", "lustre", "gpfs":
 		return network
 	case "vfat", "msdos", "exfat":
 		return fat

@@ -9,3 +9,6 @@ func typeOf(path string) (Type, error) {
 	}
 	return Type(unix.ByteSliceToString(system.Fstypename[:])), nil
 }
+
+// mountCaveat returns "", because macOS has no overlays.
+func mountCaveat(string) string { return "" }

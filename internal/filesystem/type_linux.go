@@ -3,41 +3,41 @@ package filesystem
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 )
 
-// typeOf prefers the table of mounts, because statfs gives all of FUSE one number, and ext2 to ext4 another.
-func typeOf(path string) (Type, error) {
+// mountOf returns the zero mount if mountinfo does not have the device of path.
+func mountOf(path string) (mount, error) {
 	var file unix.Stat_t
 	if err := unix.Stat(path, &file); err != nil {
-		return "", err
+		return mount{}, err
 	}
 	mounts, _ := os.ReadFile("/proc/self/mountinfo") // a container may lack it
 	device := fmt.Sprintf("%d:%d", unix.Major(uint64(file.Dev)), unix.Minor(uint64(file.Dev)))
-	if t := findMount(string(mounts), device); t != "" {
-		return t, nil
+	return parseMounts(string(mounts)).ofDevice(device), nil
+}
+
+// mountCaveat returns the caveat that the table of mounts shows for an existing directory, or "".
+func mountCaveat(dir string) string {
+	m, _ := mountOf(dir) // the zero mount has no caveat
+	return caveatOf(m, func(upper string) Type {
+		t, _ := typeOf(upper) // a container cannot see the path of its upper layer
+		return t
+	})
+}
+
+// typeOf prefers the table of mounts, because statfs gives all of FUSE one number, and ext2 to ext4 another.
+func typeOf(path string) (Type, error) {
+	if m, err := mountOf(path); err != nil || m.kind != "" {
+		return m.kind, err
 	}
 	var system unix.Statfs_t
 	if err := unix.Statfs(path, &system); err != nil {
 		return "", nil // its parent may be on another file system
 	}
 	return typeOfMagic(uint32(system.Type)), nil
-}
-
-// findMount returns the type of a device in the text of mountinfo, whose format is in proc_pid_mountinfo(5).
-func findMount(mounts, device string) Type {
-	const deviceField = 2
-	for line := range strings.Lines(mounts) {
-		fields := strings.Fields(line)
-		separator := slices.Index(fields, "-")
-		if separator > deviceField && separator+1 < len(fields) && fields[deviceField] == device {
-			return printable(fields[separator+1])
-		}
-	}
-	return ""
 }
 
 // printable drops what a terminal would interpret. Whoever mounts FUSE chooses the name of its subtype.
