@@ -120,12 +120,10 @@ func (h *history) awaitDiskRecovery() {
 				return false
 			}
 		}
-		return !st.LowSpace && !st.Full && !hasCondition(st, "disk_full", "cannot_append")
+		hasFollowedSpace := st.MaxBytes >= walLimit // the default limit is a share of the free space
+		return hasFollowedSpace && !st.LowSpace && !st.Full && !hasCondition(st, "disk_full", "cannot_append")
 	})
-	// The default limit is a share of the space at the start. It follows freed space only a moment later, and only if
-	// the disk was quite full then.
-	hasSmallLimit := h.status().MaxBytes < walLimit
-	h.diskMayFail = isAtLimit || hasSmallLimit
+	h.diskMayFail = isAtLimit
 }
 
 func stopsAppends(f admin.Fault) bool {
