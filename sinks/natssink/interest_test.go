@@ -20,7 +20,9 @@ func replaceStream(t *testing.T, js jetstream.JetStream, c jetstream.StreamConfi
 	_ = js.DeleteStream(t.Context(), "S") // there is none at first
 	c.Name = "S"
 	c.Subjects = []string{"s.>"}
-	natstest.AddStream(t, js, c)
+	if _, err := js.CreateStream(t.Context(), c); err != nil {
+		t.Fatal(err)
+	}
 	consumer := jetstream.ConsumerConfig{Durable: "c", FilterSubjects: filters}
 	if len(filters) == 1 {
 		consumer = jetstream.ConsumerConfig{Durable: "c", FilterSubject: filters[0]}

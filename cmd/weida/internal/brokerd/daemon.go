@@ -146,7 +146,7 @@ func (c *Config) tightenDataDir(log *slog.Logger) {
 		own.Locked = append(own.Locked, c.Broker.Socket)
 	}
 	ownfiles.Tighten(log, "broker.data_dir", own)
-	filesystem.Warn(log, "broker.data_dir", filesystem.Of(own.DataDir))
+	filesystem.Warn(log, "broker.data_dir", own.DataDir)
 }
 
 // open opens the data directory, the queues and the admin listeners.

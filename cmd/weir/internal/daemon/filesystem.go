@@ -9,7 +9,7 @@ import (
 )
 
 func (disk *storage) describeFileSystem() admin.FileSystem {
-	return admin.FileSystem{Type: string(disk.fileSystem), Caveat: disk.fileSystem.AckCaveat()}
+	return admin.FileSystem{Type: string(disk.fileSystem), Caveat: disk.ackCaveat}
 }
 
 // withSocketSettings names the settings of both sockets if a mount has refused one. By default, they share a directory.

@@ -49,6 +49,9 @@ func (rp *reporter) hints(s *config.Sink, v *delivery) (all []string) {
 	}
 	cfg := rp.settings.config()
 	all = append(all, cfg.Hints(s)...)
+	if ofDestination := v.abilities().Hints; ofDestination != nil {
+		all = append(all, ofDestination()...)
+	}
 	if s.Unchosen() && rp.unreadConfig != "" {
 		all = append(all, "No sink is chosen, and "+rp.unreadConfig)
 	}
