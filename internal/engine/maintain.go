@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/quarantine"
 )
 
@@ -35,16 +36,36 @@ func (e *Engine) maintain(ctx context.Context) {
 }
 
 // compactQueues frees the space of delivered records after a failure. A DLQ does that with each change, but there may
-// be no further change.
+// be no further change. It also finds the records that a DLQ has lost.
 func (e *Engine) compactQueues(ctx context.Context) {
+	reported := map[string]int64{}
 	for beat.Sleep(ctx, beat.Delay(0)) {
 		for _, q := range e.queues() {
 			if err := q.Letters.Compact(ctx); err != nil && ctx.Err() == nil {
 				e.opts.Log.Warn("cannot free or reserve space in the dead-letter queue; retrying", "sink", q.Name,
 					"error", err)
 			}
+			if lost := q.Letters.Stats().Lost; lost > reported[q.Name] {
+				e.reportLoss(q, lost-reported[q.Name])
+				reported[q.Name] = lost
+			}
 		}
 	}
+}
+
+// reportLoss logs that records have left a DLQ undelivered, and saves their count.
+func (e *Engine) reportLoss(q Queue, records int64) {
+	e.opts.Unlimited.Error("records in the dead-letter queue were damaged or removed; check the disk",
+		"sink", q.Name, "records", records)
+	for _, d := range e.Deliveries {
+		if d.Name == q.Name {
+			_ = d.Account.StoreLostLetters() // the WAL reports the failure
+			return
+		}
+	}
+	first := e.Deliveries[0].Account // a removed sink has no account
+	first.Count(tally.OfFormerSinks, uint64(records))
+	_ = first.Store() // likewise
 }
 
 // scanBacklog has the backlog counted whenever that is needed.

@@ -175,3 +175,27 @@ func engineWith(t *testing.T, store *deadletter.Store, o drain.Options) *Engine 
 	e.Deliveries = []*Delivery{d}
 	return e
 }
+
+func TestALossInTheQueueOfARemovedSinkIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dead := deadletter.Letter{Died: time.Now()}
+		dead.Coordinate = record.Coordinate{Segment: "shard_00/segment", Index: 1}
+		dead.Payload = []byte("record")
+		disk := vfstest.NewDisk()
+		e := engineWith(t, storeWith(t, vfstest.NewDisk()), drain.Options{})
+		defer e.WAL.Close()
+		e.opts.Unlimited = e.opts.Log
+		e.Removed = []Queue{{Name: "gone", Letters: storeWith(t, disk, dead)}}
+		for _, name := range disk.Names() {
+			if err := disk.Remove(name); err != nil {
+				t.Fatal(err)
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		e.compactQueues(ctx)
+		if _, losses := e.Deliveries[0].Account.Balance(nil); losses.Records() != 1 {
+			t.Errorf("the losses are %+v", losses)
+		}
+	})
+}

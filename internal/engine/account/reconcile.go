@@ -62,6 +62,14 @@ func (a *Account) reconcileLetters() {
 	}
 }
 
+// StoreLostLetters durably counts what the queue has lost since the start.
+func (a *Account) StoreLostLetters() error {
+	a.mu.Lock()
+	a.observeLettersLocked()
+	a.mu.Unlock()
+	return a.Store()
+}
+
 // countLostLettersLocked counts what the queue has lost since the start. As at a start, the shortfall decides: a lost
 // letter is no lost record if the log still has it, or if its delivery is counted already.
 func (a *Account) countLostLettersLocked(now deadletter.Stats) {

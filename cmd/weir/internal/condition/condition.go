@@ -145,6 +145,7 @@ type Sink struct {
 	RateLimits []string // the settings that limit the rate of delivery
 	FreshFirst bool
 	Hold       string // why the sink may not deliver yet, and how to proceed
+	QueueError string // why the dead-letter queue cannot be read or changed at present
 	SpillRoom  int64  // the disk space that a spill in progress may still take
 	// BacklogRoom is how far the backlog is from a limit at which pushes are refused, and BacklogGrowth is how many
 	// bytes it gains per second. Both are 0 without such a limit.

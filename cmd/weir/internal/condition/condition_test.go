@@ -150,6 +150,10 @@ func TestConditions(t *testing.T) {
 			s.fail("retrying", 20*time.Second, 2)
 			s.sink.Balance.Parked = 1
 		}, "delivery_failing warn", "Nothing has been delivered since 02:59 (20 s ago). Last error: HTTP 401. Weir"},
+		{"an unreadable dead-letter queue", func(s *scene) {
+			s.fail("retrying", time.Hour, 2)
+			s.known.QueueError = "input/output error"
+		}, "delivery_failing bad", "dead-letter queue. Check the disk"},
 		{"one shard", func(s *scene) { s.fail("held", time.Hour, 1) }, "delivery_held bad", "HTTP 401"},
 		{"one shard, while the other delivers", func(s *scene) {
 			s.fail("held", time.Hour, 1)

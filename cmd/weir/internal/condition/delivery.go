@@ -153,6 +153,9 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 		remedy = "A record has failed, and the file system has no room for those that wait for it. Free some space, " +
 			"or see weir deadletter list"
 	}
+	if s.QueueError != "" && causeOf(worst) == mayPass {
+		remedy = lastError(s.QueueError) + "weir cannot use the files of the dead-letter queue. Check the disk"
+	}
 	s.report(outages[causeOf(worst)], level, fact, remedy)
 }
 

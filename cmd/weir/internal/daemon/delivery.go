@@ -17,6 +17,8 @@ type delivery struct {
 	overLimit chan struct{} // capacity 1; signaled when the backlog is over its limit
 	sentJSON  atomic.Bool   // without a configured Content-Type
 
+	queueFailure atomic.Pointer[queueFailure] // the last one, or nil
+
 	listingDrops sync.Mutex // held during dropped.Note
 
 	mu           sync.Mutex

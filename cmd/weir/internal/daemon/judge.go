@@ -33,6 +33,7 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, disk diskFacts, 
 	for i, s := range cfg.AllSinks() {
 		v, state := rp.sinks.deliveries[i], &st.Sinks[i]
 		sink := condition.Sink{RateLimits: cfg.RateLimits(s), Hold: rp.sinks.holdOf(s.Name)}
+		sink.QueueError = v.queueError()
 		sink.FreshFirst = cfg.DrainOf(s).FreshFirst
 		sink.RequestSettings = requestSettings(cfg, s)
 		if room, isKnown := disk.spillRooms[s.Name]; isKnown {

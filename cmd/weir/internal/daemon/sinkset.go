@@ -43,8 +43,10 @@ func (set *sinkSet) list(cfg config.Config) (all []engine.Sink) {
 		if cfg.LabelsSinks() {
 			described.Labels = []any{"sink", s.Name}
 		}
+		v := &delivery{overLimit: make(chan struct{}, 1)}
+		described.QueueFailed = v.noteQueueFailure
 		described.Open = func(d *engine.Delivery) (sinks.Sink, drain.Options, error) {
-			v := &delivery{Delivery: d, overLimit: make(chan struct{}, 1)}
+			v.Delivery = d
 			set.deliveries = append(set.deliveries, v)
 			sink, err := set.openSink(s, v)
 			return sink, set.drainOptions(cfg, s, v), err

@@ -35,3 +35,26 @@ func spilledAge(oldestMoving time.Time, keys *admin.OrderKeys) float64 {
 	}
 	return 0
 }
+
+// queueFailure is a failed read or change of a record in the dead-letter queue.
+type queueFailure struct {
+	err error
+	at  time.Time
+}
+
+func (v *delivery) noteQueueFailure(err error) { v.queueFailure.Store(&queueFailure{err, time.Now()}) }
+
+// queueError returns the last failure of the queue, or "" if the endpoint has accepted or refused anything since.
+func (v *delivery) queueError() string {
+	failure := v.queueFailure.Load()
+	if failure == nil || v.Account.LastAccepted().After(failure.at) {
+		return ""
+	}
+	drained := v.Stats()
+	for _, s := range append(drained.Shards, drained.Requeued) {
+		if s.LastErrorAt.After(failure.at) {
+			return ""
+		}
+	}
+	return failure.err.Error()
+}
