@@ -10,15 +10,14 @@ import (
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 )
 
-// maxStreamChanges limits the changes of stream in the window. Two of them can make an acknowledged range, and the
-// cursor stores about 1,400 ranges. This leaves room for one more batch.
-const maxStreamChanges = 1600
-
 // usage is what the window holds.
 type usage struct {
+	limits *threshold.Set
+
 	batches int // with unanswered records
 	active  int // those that are not only waiting for a stalled lane
 	memory  int
@@ -29,10 +28,13 @@ type usage struct {
 
 // crowded reports whether the window is as large as it may grow.
 func (u usage) crowded() bool {
-	return u.batches >= wab.MaxMarks || u.memory >= window.MaxBytes || u.changes >= maxStreamChanges
+	return u.limits.Reaches(threshold.WindowBatches, u.batches) ||
+		u.limits.Reaches(threshold.WindowBytes, u.memory) ||
+		u.limits.Reaches(threshold.StreamChanges, u.changes)
 }
 
 func (w *pending) usage() (u usage) {
+	u.limits = w.router.Thresholds
 	u.memory = w.keys.Batch().Memory()
 	var counted, countedActive *window.Batch // the sub-batches of a batch are next to each other
 	for _, p := range w.outbox.all {
@@ -84,7 +86,7 @@ func (w *pending) canAdmit() bool {
 	u, usual, batch := w.usage(), w.router.UsualBatches, w.router.Batch
 	storeLags := u.letters.Records >= usual*batch.Records || u.letters.Bytes >= usual*batch.Bytes
 	switch {
-	case storeLags || u.changes >= maxStreamChanges || w.keys.Full():
+	case storeLags || u.limits.Reaches(threshold.StreamChanges, u.changes) || w.keys.Full():
 		return false
 	case u.batches > 0 && u.memory-w.keys.Batch().Memory() >= w.memoryLimit(u):
 		return false
@@ -100,7 +102,7 @@ func (w *pending) canAdmit() bool {
 
 // keysAreInTheWay reports whether blocked records have used up half of the window's memory or holes.
 func (w *pending) keysAreInTheWay() bool {
-	return w.keys.Batch().Memory() >= window.MaxBytes/2 || w.tracker.Holes() >= window.MaxHoles/2
+	return w.keys.Batch().Memory() >= w.limit(threshold.WindowBytes)/2 || w.tracker.Holes() >= w.limit(threshold.Holes)/2
 }
 
 // memoryLimit returns the size at which the batches of the window get no further one. Only a record that is larger than
@@ -110,9 +112,9 @@ func (w *pending) memoryLimit(u usage) int {
 	hasAccepted := func(l *lane.Lane) bool { return time.Since(l.LastAccepted()) < time.Minute }
 	mayBeDown := u.active > 0 && !slices.ContainsFunc(w.lanes.All(), hasAccepted)
 	if u.spare || mayBeDown {
-		return max(window.MaxBytes/4, (w.router.UsualBatches-1)*ofBatch)
+		return max(w.limit(threshold.WindowBytes)/4, (w.router.UsualBatches-1)*ofBatch)
 	}
-	return max(window.MaxBytes, w.router.UsualBatches*ofBatch)
+	return max(w.limit(threshold.WindowBytes), w.router.UsualBatches*ofBatch)
 }
 
 // admit adds the next batch of the log.

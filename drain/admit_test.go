@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -27,8 +28,8 @@ func emptyWindow(t *testing.T) *pending {
 	router := route.New(sinks.Abilities{}, opts.routeConfig(0))
 	sender := send.New(sinks.Discard{}, router, opts.sendConfig(nil))
 	return &pending{
-		tracker: window.NewTracker(source.Checkpoint{Cursor: positionAt(1)}),
-		keys:    window.NewKeys(0),
+		tracker: window.NewTracker(source.Checkpoint{Cursor: positionAt(1)}, nil),
+		keys:    window.NewKeys(0, nil),
 		outbox:  newOutbox(),
 		lanes:   lane.NewSet(0, sender, func() int { return 0 }),
 		fresh:   new(window.Batch),
@@ -56,8 +57,8 @@ func TestNoLimitKeepsOutTheBatchAtTheCursor(t *testing.T) {
 	}{
 		"the usual batches":          {found, 1, defaultInFlight},
 		"the most batches":           {stalled, 1, wab.MaxMarks},
-		"the memory of batches":      {stalled, 1 << 20, window.MaxBytes >> 20},
-		"the memory of keys":         {failed, 1 << 20, window.MaxBytes >> 20},
+		"the memory of batches":      {stalled, 1 << 20, threshold.WindowBytes.Default() >> 20},
+		"the memory of keys":         {failed, 1 << 20, threshold.WindowBytes.Default() >> 20},
 		"records that await the DLQ": {freshAndRejected, 1, defaultInFlight * 10},
 	} {
 		for _, keys := range []int{tc.limit - 1, tc.limit, tc.limit + 1} {

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 )
 
 // busyKeys moves a key to the retry queue before its records fill the window, although none of them is parked. It
@@ -125,6 +126,6 @@ func (b *busyKeys) mayMove(p *subBatch, now time.Time) bool {
 		return false
 	}
 	// With less room, the key would move back and forth.
-	needed := int64(p.Size().Bytes+p.Len()*letterOverhead) + spillBytes
+	needed := int64(p.Size().Bytes + p.Len()*letterOverhead + b.pending.limit(threshold.SpillBytes))
 	return !b.writer.isFailing() && b.writer.roomFor(deadletter.Spilled, now) >= needed
 }

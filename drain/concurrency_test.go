@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -101,7 +101,7 @@ func TestLargeBatchesInFlightStayWithinTheMemoryBound(t *testing.T) {
 	const size = 1 << 20
 	e := &farEndpoint{distance: 200 * time.Millisecond}
 	deliverTo(t, e, 1000, slices.Repeat([]string{string(make([]byte, size))}, 120), Options{BatchRecords: 1})
-	if e.largest <= defaultInFlight*size || e.largest > window.MaxBytes+size {
-		t.Errorf("%d bytes were in flight, want more than %d batches and at most %d", e.largest, defaultInFlight, window.MaxBytes+size)
+	if e.largest <= defaultInFlight*size || e.largest > threshold.WindowBytes.Default()+size {
+		t.Errorf("%d bytes were in flight, want more than %d batches and at most %d", e.largest, defaultInFlight, threshold.WindowBytes.Default()+size)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/sinktimeout"
 	"github.com/weir-agent/weir/internal/storage/budget"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -76,7 +77,11 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 	if opts.SinkTimeout == 0 {
 		filled.SinkTimeout = sinktimeout.Default(able.Timeout)
 	}
-	router := route.New(able, filled.routeConfig(opts.MaxInFlight))
+	routing := filled.routeConfig(opts.MaxInFlight)
+	if len(shards) > 0 {
+		routing.Thresholds = threshold.From(shards[0])
+	}
+	router := route.New(able, routing)
 	d := &Drain{
 		sender:      send.New(sink, router, filled.sendConfig(turns)),
 		flush:       source.NewFlush(),
@@ -192,7 +197,7 @@ func (d *Drain) Stats() Stats {
 // it. bytes is 0 if no key can begin to spill. It calls Options.RoomToSpill.
 func (d *Drain) SpillRoom() (bytes int64, limit string) {
 	bytes, limit = d.room.of(deadletter.Spilled)
-	if bytes < spillBytes+letterOverhead {
+	if bytes < int64(d.sender.Router.Thresholds.Of(threshold.SpillBytes))+letterOverhead {
 		return 0, limit
 	}
 	return bytes, limit

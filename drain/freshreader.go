@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -252,7 +253,7 @@ func (f *freshReader) wanted(b source.Batch) (parts []source.Part, hasRoom bool)
 			return nil, false
 		}
 	}
-	return parts, memory < window.MaxBytes/2
+	return parts, memory < f.pending.limit(threshold.WindowBytes)/2
 }
 
 // add joins records to those of their lane that are waiting, so that a scarce turn takes a whole batch.

@@ -8,13 +8,14 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 )
 
-// keyCounter reads the log beyond a full window for a window.Census. That costs a second reading of the backlog, so
+// keyCounter reads the log beyond a full window for window.KeyCounts. That costs a second reading of the backlog, so
 // it begins only once the window moves slowly.
 //
-// The spill that a census leads to takes as long as copying the backlog. So that the keys which have caused it need not
+// The spill that a count leads to takes as long as copying the backlog. So that the keys which have caused it need not
 // wait for that, the counter also admits their first records ahead.
 type keyCounter struct {
 	pending *pending
@@ -23,9 +24,9 @@ type keyCounter struct {
 	count *keyCount // nil while there is none
 }
 
-// keyCount is one census.
+// keyCount is one reading of the backlog.
 type keyCount struct {
-	census *window.Census
+	counts *window.KeyCounts
 	reader *secondReader
 	// It has read up to at. Before it has come to what was the end of the log, a queue may only seem short.
 	at, end wab.Position
@@ -34,7 +35,7 @@ type keyCount struct {
 	firstsMemory int
 }
 
-// busy begins or ends the census, and returns the busy keys as far as they are known. It begins if a record of the
+// busy begins or ends the count, and returns the busy keys as far as they are known. It begins if a record of the
 // window was read before slowBefore.
 func (k *keyCounter) busy(slowBefore time.Time) map[order.ID]bool {
 	w := k.pending
@@ -48,18 +49,18 @@ func (k *keyCounter) busy(slowBefore time.Time) map[order.ID]bool {
 	if c == nil || c.at.Before(c.end) {
 		return nil
 	}
-	keys, inStore := c.census.Keys(), map[order.ID]bool{}
+	keys, inStore := c.counts.Keys(), map[order.ID]bool{}
 	for _, l := range w.lanes.All() {
 		maps.Copy(inStore, w.retries.KeysInStore(l.ID(), keys))
 	}
-	busy := c.census.Busy(source.Earlier(w.tracker.Read(), w.tracker.Horizon()), inStore)
+	busy := c.counts.Busy(source.Earlier(w.tracker.Read(), w.tracker.Horizon()), inStore)
 	// A record that ended up beyond the horizon could not be sent, and would only take the place of a batch.
 	ranges := w.futureRanges()
 	for _, first := range c.firsts {
 		key := first.Keys[0]
 		isQuiet := busy != nil && !busy[key]
 		isFirstOfAll := !inStore[key] && !w.keys.Has(key) && !w.tracker.IsAcked(first.Start())
-		if isQuiet && isFirstOfAll && len(ranges) < window.MaxHoles/2 {
+		if isQuiet && isFirstOfAll && len(ranges) < w.limit(threshold.Holes)/2 {
 			w.admitAhead(first)
 			ranges.Add(first.Spans...)
 		}
@@ -69,7 +70,7 @@ func (k *keyCounter) busy(slowBefore time.Time) map[order.ID]bool {
 	return busy
 }
 
-// windowHasRoom ends a census that the window has caught up with.
+// windowHasRoom ends a count that the window has caught up with.
 func (k *keyCounter) windowHasRoom() {
 	if k.count != nil && !k.pending.tracker.Read().Before(source.Later(k.count.at, k.count.end)) {
 		k.stop()
@@ -82,20 +83,20 @@ func (k *keyCounter) stop() {
 }
 
 func (k *keyCounter) start() {
-	c := &keyCount{census: k.pending.keys.Census(), at: k.pending.tracker.Read(), end: k.readers.log.End()}
+	c := &keyCount{counts: k.pending.keys.KeyCounts(), at: k.pending.tracker.Read(), end: k.readers.log.End()}
 	c.reader = k.readers.start(c.at, func(b source.Batch) {
-		c.add(b)
+		c.add(b, k.pending.limit(threshold.SpillBytes))
 		c.reader.next()
 	})
 	k.count = c
 }
 
-func (c *keyCount) add(b source.Batch) {
+func (c *keyCount) add(b source.Batch, mostMemory int) {
 	c.at = b.End
 	for _, part := range b.Parts {
 		for i, key := range part.Keys {
-			isFirst := c.census.Count(key, part.Spans[i].From)
-			if !isFirst || c.firstsMemory >= spillBytes {
+			isFirst := c.counts.Count(key, part.Spans[i].From)
+			if !isFirst || c.firstsMemory >= mostMemory {
 				continue
 			}
 			first := part.Pick([]int{i})

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -48,12 +49,6 @@ type spillState struct {
 	lackedRoom bool // then it waits even if the window needs the room
 }
 
-// A spill has up to this much.
-const (
-	spillRecords = 2000
-	spillBytes   = 4 << 20
-)
-
 func (k *keySpiller) step(now time.Time) time.Time {
 	keys := k.pending.keys
 	k.unpassed = nil
@@ -65,7 +60,7 @@ func (k *keySpiller) step(now time.Time) time.Time {
 	if k.pending.outbox.hasStage(storing) {
 		return now.Add(bypassInterval)
 	}
-	roomIsNeeded := k.pending.keysAreInTheWay() || keys.Blocked() >= spillRecords
+	roomIsNeeded := k.pending.keysAreInTheWay() || keys.Blocked() >= k.pending.limit(threshold.SpillRecords)
 	for _, group := range groups {
 		if state := k.spills[group]; !state.next.After(now) || roomIsNeeded && !state.lackedRoom {
 			k.spill(group, keysOf[group], now)
@@ -79,7 +74,7 @@ func (k *keySpiller) sortOut(now time.Time) (groups []spillGroup, keysOf map[spi
 	w := k.pending
 	highestAcked := w.lanes.HighestAcked()
 	// Only delivery makes holes. They count as passing, because highestAcked does not survive a restart.
-	manyHoles := w.tracker.Holes() >= window.MaxHoles/2
+	manyHoles := w.tracker.Holes() >= w.limit(threshold.Holes)/2
 	free, keysOf := map[route.Stream][]order.ID{}, map[spillGroup][]order.ID{}
 	for key, stream := range w.keys.Stuck(k.turns) {
 		l := w.lanes.Of(stream)
@@ -147,12 +142,19 @@ func (k *keySpiller) spill(group spillGroup, ids []order.ID, now time.Time) {
 // oldest selects the oldest blocked records of those keys that fit into room, and reports whether one did not.
 func (k *keySpiller) oldest(ids []order.ID, room int64) (selection *window.Selection, lackedRoom bool) {
 	selection = k.pending.keys.Select(ids, k.pending.tracker)
-	selection.Oldest(pace.Size{Records: spillRecords, Bytes: spillBytes}, func(r *record.Record) bool {
+	limits := k.pending.router.Thresholds
+	most := pace.Size{Records: limits.Of(threshold.SpillRecords), Bytes: limits.Of(threshold.SpillBytes)}
+	var offered pace.Size
+	selection.Oldest(most, func(r *record.Record) bool {
+		offered.Records++
+		offered.Bytes += len(r.Payload)
 		cost := k.writer.costOf(r)
 		room -= cost
 		lackedRoom = cost > 0 && room < 0
 		return !lackedRoom
 	})
+	limits.Note(threshold.SpillRecords, offered.Records)
+	limits.Note(threshold.SpillBytes, offered.Bytes)
 	return selection, lackedRoom
 }
 
@@ -161,5 +163,5 @@ func (k *keySpiller) waitingLane() *lane.Lane { return k.unpassed }
 
 // stoppedByStore reports whether other keys wait because the store has no room for the records of stuck keys.
 func (k *keySpiller) stoppedByStore() bool {
-	return k.noRoom && (k.pending.keys.Full() || k.pending.tracker.Holes() >= window.MaxHoles)
+	return k.noRoom && (k.pending.keys.Full() || k.pending.tracker.Holes() >= k.pending.limit(threshold.Holes))
 }

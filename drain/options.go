@@ -109,7 +109,7 @@ const (
 	maxBatchRecords = 1 << 20
 	maxBatchBytes   = 1 << 30
 	// defaultInFlight is how many batches are in flight without Options.MaxInFlight. More are added
-	// while that helps, and the window holds less than window.MaxBytes.
+	// while that helps, and the window holds less than threshold.WindowBytes.
 	defaultInFlight = 4
 )
 

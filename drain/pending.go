@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 )
 
 // pending is the records of a shard that have been read and are not acknowledged. Each is either in a sub-batch of the
@@ -130,3 +131,5 @@ func (w *pending) expire(p *subBatch, now time.Time) bool {
 	w.outbox.replace(p, p.part(kept))
 	return true
 }
+
+func (w *pending) limit(name threshold.Name) int { return w.router.Thresholds.Of(name) }

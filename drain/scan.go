@@ -12,12 +12,10 @@ import (
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
-
-// maxScanned limits the records that a scan notes, and so its memory.
-const maxScanned = 64 << 10
 
 // scanner finds records beyond the window that are the first of their key. Only those may be sent ahead. A shard
 // needs them as probes while a lane keeps failing, and to pass a window that is full of records that wait. A stream
@@ -132,7 +130,7 @@ func (k *scanner) needsNoOthers(p *subBatch) bool {
 // readMore starts to read the next part of the log.
 func (k *scanner) readMore(scan *logScan) {
 	unread := wab.Range{From: source.Later(scan.at, k.pending.tracker.Read()), To: k.log.End()}
-	if !unread.From.Before(unread.To) || len(scan.firsts) >= maxScanned {
+	if !unread.From.Before(unread.To) || k.router.Thresholds.Reaches(threshold.ScannedRecords, len(scan.firsts)) {
 		return
 	}
 	var read []scanned
@@ -249,7 +247,7 @@ func (k *scanner) firstOfKeys(l *lane.Lane) tally.Ranges {
 func (k *scanner) searchedUpTo(l *lane.Lane, end wab.Position) wab.Position {
 	scan, read := k.current(), k.pending.tracker.Read()
 	switch {
-	case !l.Rule().Keyed(), scan != nil && len(scan.firsts) >= maxScanned:
+	case !l.Rule().Keyed(), scan != nil && k.router.Thresholds.Reaches(threshold.ScannedRecords, len(scan.firsts)):
 		return end
 	case scan == nil:
 		return source.Earlier(end, read)

@@ -76,8 +76,8 @@ func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session
 	}
 	s := &session{config: c, loop: loop, batches: make(chan func())}
 	s.pending = &pending{
-		tracker: window.NewTracker(at),
-		keys:    window.NewKeys(c.log.Number()),
+		tracker: window.NewTracker(at, router.Thresholds),
+		keys:    window.NewKeys(c.log.Number(), router.Thresholds),
 		outbox:  newOutbox(),
 		lanes:   lane.NewSet(c.log.Number(), c.sender, waitingLetters),
 		fresh:   new(window.Batch),

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -16,8 +16,8 @@ import (
 func TestAnyNumberOfQuietKeysBehindBusyOnesIsDelivered(t *testing.T) {
 	testtier.Extended(t)
 	t.Parallel()
-	counts := []int{2 * window.MaxHoles}
-	for _, limit := range []int{wab.MaxMarks, window.MaxHoles / 2, window.MaxHoles, window.MaxHoles + wab.MaxMarks} {
+	counts := []int{2 * threshold.Holes.Default()}
+	for _, limit := range []int{wab.MaxMarks, threshold.Holes.Default() / 2, threshold.Holes.Default(), threshold.Holes.Default() + wab.MaxMarks} {
 		counts = append(counts, limit-10, limit+10)
 	}
 	for name, tc := range map[string]struct {

@@ -32,6 +32,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -98,8 +99,6 @@ const (
 	// minLetterBytes is the minimum charge per letter against MaxBytes. It bounds the size of the
 	// index.
 	minLetterBytes = 1 << 10
-	// defaultFileBytes is the size at which a new file is started.
-	defaultFileBytes = 4 << 20
 	// Compaction starts when garbage exceeds slackFiles files plus 1/slackShare of the live bytes.
 	slackFiles = 2
 	slackShare = 4
@@ -111,6 +110,7 @@ const (
 type Store struct {
 	fs        vfs.FS
 	opts      Options
+	limits    *threshold.Set
 	fileBytes int64
 	// firstFile is the lowest number of a new file. It comes from the clock, so that copying one store over another
 	// replaces no file, and leaves the letters of both.
@@ -181,8 +181,10 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
+	limits := threshold.From(fsys)
 	s := &Store{
-		fs: fsys, opts: opts, maxBytes: opts.MaxBytes, fileBytes: defaultFileBytes, writeLock: make(chan struct{}, 1),
+		fs: fsys, opts: opts, maxBytes: opts.MaxBytes, writeLock: make(chan struct{}, 1),
+		limits: limits, fileBytes: int64(limits.Of(threshold.QueueFileBytes)),
 		firstFile: uint64(max(0, time.Now().UnixMicro())),
 	}
 	if !opts.ReadOnly {

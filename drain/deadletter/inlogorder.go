@@ -6,14 +6,12 @@ import (
 	"path"
 	"slices"
 
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/segfile"
 )
 
-// InLogOrder reads this much at a time.
-const (
-	pageLetters = 16 << 10
-	pageBytes   = 4 << 20
-)
+// pageBytes limits what InLogOrder reads at a time.
+const pageBytes = 4 << 20
 
 // placedRef is a letter, and where its record was in the log.
 type placedRef struct {
@@ -58,10 +56,11 @@ func comparePlaces(a, b placedRef) int {
 }
 
 func (s *Store) yieldPages(placed []placedRef, want func(entry) bool, yield func(Letter, error) bool) {
+	s.limits.Note(threshold.PageLetters, len(placed))
 	var refs []Ref
 	for len(placed) > 0 {
 		refs = refs[:0]
-		for _, p := range placed[:min(len(placed), pageLetters)] {
+		for _, p := range placed[:min(len(placed), s.limits.Of(threshold.PageLetters))] {
 			refs = append(refs, p.ref)
 		}
 		page, err := s.read(refs, pageBytes, want)

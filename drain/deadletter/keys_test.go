@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -49,7 +50,7 @@ func TestLettersOutliveTheirKey(t *testing.T) {
 		t.Errorf("without the key: %+v, %v", st, bad)
 	}
 
-	s.fileBytes = defaultFileBytes
+	s.fileBytes = int64(threshold.QueueFileBytes.Default())
 	ring := [][]byte{bytes.Repeat([]byte{2}, segment.KeyBytes), bytes.Repeat([]byte{1}, segment.KeyBytes)}
 	err := errors.Join(opts.Codec.AddKeys(ring...), s.Reread(t.Context()), s.Rewrite(t.Context()), s.Close())
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -53,9 +54,9 @@ func TestEachLetterKeepsOneKind(t *testing.T) {
 func TestInLogOrderIsNotTheOrderOfTheFiles(t *testing.T) {
 	s := openStore(t, vfstest.NewDisk(), Options{})
 	var want []Letter
-	for n := range 3 * pageLetters / 2 {
+	for n := range 3 * threshold.PageLetters.Default() / 2 {
 		l := letter(n, 300).As(Spilled)
-		l.Shard = n / pageLetters
+		l.Shard = n / threshold.PageLetters.Default()
 		l.Segment = fmt.Sprintf("shard_%02d/seg_%08d-00112233445566aa.wab.sealed", l.Shard, 99_999_990+n/1000)
 		l.Index = uint64(n%1000 + 1)
 		want = append(want, l)

@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/weir-agent/weir/internal/storage/readback"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -55,6 +56,7 @@ func (s *Store) writeGroupLocked(where space, add func(g *segment.Group)) (*file
 // appendGroupLocked is one attempt of writeGroupLocked. After an error there is no active file.
 func (s *Store) appendGroupLocked(add func(g *segment.Group)) (*file, int64, error) {
 	if s.out != nil && s.out.end >= max(s.fileBytes, s.out.preallocated) {
+		s.limits.Note(threshold.QueueFileBytes, int(s.out.end))
 		if err := s.closeOutputLocked(); err != nil {
 			return nil, 0, fmt.Errorf("deadletter: close a file: %w", err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -37,7 +38,7 @@ func (e *Engine) openQueue(sink string) (Queue, error) {
 		return Queue{}, fmt.Errorf("%w: %w", ErrQueueDir, err)
 	}
 	o := deadletter.Options{MaxBytes: e.opts.QueueBytes, Codec: e.opts.WAL.Codec}
-	letters, err := deadletter.Open(subdir{e.data, dir}, o)
+	letters, err := deadletter.Open(subdir{e.data, dir, e.opts.Thresholds}, o)
 	return Queue{Name: sink, Letters: letters}, err
 }
 
@@ -59,8 +60,12 @@ func (e *Engine) makeQueueDir(dir string) error {
 // subdir is a directory of a file system, as a file system.
 type subdir struct {
 	vfs.FS
-	dir string
+	dir    string
+	limits *threshold.Set
 }
+
+// Thresholds is for threshold.From.
+func (s subdir) Thresholds() *threshold.Set { return s.limits }
 
 func (s subdir) of(name string) string                    { return path.Join(s.dir, name) }
 func (s subdir) Create(name string) (vfs.File, error)     { return s.FS.Create(s.of(name)) }

@@ -8,13 +8,14 @@ import (
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/record"
 )
 
 // index knows the letters that wait for another attempt. It does no I/O, and is not safe for concurrent use.
 type index struct {
-	keys     *route.Keys
-	capacity int // maxScheduled, except in tests
+	keys   *route.Keys
+	limits *threshold.Set
 
 	loaded  bool // the letters of earlier runs are scheduled
 	lanes   map[pace.Lane]*lane
@@ -192,10 +193,15 @@ func (x *index) addScanned(l *lane, w waitingLetter) {
 	}
 }
 
+func (x *index) capacity() int { return x.limits.Of(threshold.ScheduledLetters) }
+
+func (x *index) leastInLane() int { return min(minScheduledInLane, x.capacity()) }
+
 // room returns how many more letters l may schedule. It is negative if there are too many.
 func (x *index) room(l *lane) int {
 	inLane := l.queue.Len() - l.queue.Spilled()
-	return max(x.capacity-len(x.letters), minScheduledInLane-inLane)
+	x.limits.Note(threshold.ScheduledLetters, len(x.letters))
+	return max(x.capacity()-len(x.letters), x.leastInLane()-inLane)
 }
 
 // evict takes a letter that has just failed out of the schedule, if that is too full.
@@ -216,7 +222,7 @@ func (x *index) nextPage(l *lane, now time.Time) (list *refQueue, letters int) {
 	hasDue := waiting && !due.After(now)
 	isIdle := l.calls == 0 && !hasDue
 	mustShrink := hasDue && x.room(l) < 0 // those letters will be delivered or evicted
-	letters = max(x.capacity/pagesInSchedule/len(x.lanes), minScheduledInLane)
+	letters = max(x.capacity()/pagesInSchedule/len(x.lanes), x.leastInLane())
 	switch {
 	case len(u.due) > 0 && !hasUntried && !mustShrink:
 		return &u.due, letters

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/threshold"
 )
 
 // The store can hold a million waiting letters, and each scheduled one costs about 250 bytes. So a lane keeps only a
@@ -17,8 +18,6 @@ import (
 // Spilled letters are always scheduled, because the shards ask the schedule whether any are left.
 
 const (
-	// maxScheduled is the number of letters at which the schedule is full.
-	maxScheduled = 32 << 10
 	// minScheduledInLane is what a lane may always schedule, so that a failing lane cannot starve the others.
 	minScheduledInLane = 128
 	// pagesInSchedule is how much larger a full schedule is than what all lanes together read at a time.
@@ -38,7 +37,7 @@ type refQueue [][]deadletter.Ref
 
 func (q *refQueue) push(ref deadletter.Ref) {
 	last := len(*q) - 1
-	if last < 0 || len((*q)[last]) == maxScheduled/pagesInSchedule {
+	if last < 0 || len((*q)[last]) == threshold.ScheduledLetters.Default()/pagesInSchedule {
 		*q = append(*q, []deadletter.Ref{ref})
 		return
 	}

@@ -35,7 +35,7 @@ type Queue struct {
 func New(store *deadletter.Store, sender *send.Sender, expiry source.Expiry, w send.Worker) *Queue {
 	q := &Queue{
 		store: store, sender: sender, worker: w, expiry: expiry, removing: make(chan struct{}, 1),
-		index: index{keys: sender.Router.Keys, capacity: maxScheduled},
+		index: index{keys: sender.Router.Keys, limits: sender.Router.Thresholds},
 	}
 	q.reset()
 	return q

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -163,7 +164,7 @@ func TestTheLettersOfKeysShareReadsAndWrites(t *testing.T) {
 			r.keys = keys
 			r.add(n, deadletter.Letter{Requeued: true, Reason: strings.Repeat("x", 1000)})
 			r.route.Order.OrderKey = "{.key}"
-			r.capacity = maxScheduled
+			r.capacity = threshold.ScheduledLetters.Default()
 			r.start(acceptAll)
 			got := r.after(time.Minute)
 			if reads := r.disk.reads.Load(); len(got) != n || reads > 10 || r.removals > n/100 {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/threshold"
 )
 
 // maxCached limits the bytes that all lanes together read at a time. A lane with keys keeps up to three reads.
@@ -45,7 +46,8 @@ func (d *disk) readDue(l *lane, now time.Time) {
 		}
 	}
 	due := len(refs)
-	refs = append(refs, d.keys.upcoming(l, entries, max(lettersAhead, 2*batch))...)
+	refs = append(refs, d.keys.upcoming(l, entries, max(d.index.limits.Of(threshold.LettersAhead), 2*batch))...)
+	d.index.limits.Note(threshold.LettersAhead, len(refs)-due)
 	if len(refs) == 0 {
 		return
 	}
@@ -68,11 +70,8 @@ func (d *disk) readDue(l *lane, now time.Time) {
 	})
 }
 
-// lettersAhead is how many letters of moving keys a lane reads before they are due.
-const lettersAhead = 4000
-
 func (d *disk) cacheIsFull(l *lane) bool {
-	return l.cache.bytes > 2*d.cacheBytes()+lettersAhead*cachedOverhead
+	return l.cache.bytes > 2*d.cacheBytes()+d.index.limits.Of(threshold.LettersAhead)*cachedOverhead
 }
 
 // missing handles a letter that was due, and that a read with that error has not found.

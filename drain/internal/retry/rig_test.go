@@ -17,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -122,7 +123,8 @@ func (r *rig) start(respond func(sinks.Batch) []sinks.Outcome) {
 	sender := send.New(sink, route.New(r.able, r.route), config)
 	worker := send.Worker{Waker: wait.NewWaker(), Reporter: r, Activity: new(send.Activity)}
 	r.Queue = New(r.store, sender, source.Expiry{}, worker)
-	r.index.capacity = r.capacity
+	r.index.limits = new(threshold.Set)
+	r.index.limits.Values[threshold.ScheduledLetters] = r.capacity
 	ctx, cancel := context.WithCancel(r.t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(ctx, r, r) }()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -24,6 +25,7 @@ type Config struct {
 	Rates      pace.Rates
 	Batch      pace.Size
 	InFlight   int // Order.MaxInFlight, or its default
+	Thresholds *threshold.Set
 }
 
 // Router is what follows from a sink's abilities and a Config. Its exported fields do not change, and it is safe for
@@ -39,6 +41,7 @@ type Router struct {
 	UsualBatches int
 	MostBatches  int
 	Rates        pace.Rates
+	Thresholds   *threshold.Set
 
 	mu      sync.Mutex
 	streams map[sinks.Stream]Stream
@@ -55,6 +58,7 @@ func New(able sinks.Abilities, c Config) *Router {
 		UsualBatches: c.InFlight,
 		MostBatches:  cmp.Or(c.Order.MaxInFlight, wab.MaxMarks),
 		Rates:        c.Rates,
+		Thresholds:   c.Thresholds,
 		streams:      map[sinks.Stream]Stream{},
 	}
 	if r.Plan.SmallBatches {

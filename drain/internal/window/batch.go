@@ -8,12 +8,8 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-const (
-	// MaxBytes limits the memory of the records in a window.
-	MaxBytes = 32 << 20
-	// recordOverhead is about the memory that a record in the window needs beside its payload.
-	recordOverhead = 200
-)
+// recordOverhead is about the memory that a record in the window needs beside its payload.
+const recordOverhead = 200
 
 // MemoryOf returns about how many bytes the records take.
 func MemoryOf(records source.List) int { return MemoryOfSize(records.Size()) }

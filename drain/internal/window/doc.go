@@ -21,5 +21,5 @@
 //   - A batch that is Unsaved is not sent. It stays so until a save that began after its admission has ended.
 //   - Only the first record of a key's queue may be sent, and only if the dead-letter store holds no record that the
 //     key waits for. With order.Prefix, the records directly after it may share its call.
-//   - With an order key, no record is sent after MaxHoles acknowledged ranges, so that the cursor can store them all.
+//   - With an order key, no record is sent after threshold.Holes acknowledged ranges, so the cursor can store all.
 package window

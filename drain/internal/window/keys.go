@@ -11,12 +11,14 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
 
 // Keys keeps the order of each key in a window. It is not safe for concurrent use.
 type Keys struct {
+	limits  *threshold.Set
 	shard   int
 	queues  order.Queues[queued]
 	stuck   map[order.ID]route.Stream // see Stuck
@@ -42,13 +44,15 @@ type blockedRecord struct {
 func positionOf(span wab.Range) order.Position { return order.Position(span.From) }
 
 // NewKeys returns empty queues for a shard.
-func NewKeys(shard int) *Keys { return &Keys{shard: shard, stuck: map[order.ID]route.Stream{}} }
+func NewKeys(shard int, limits *threshold.Set) *Keys {
+	return &Keys{limits: limits, shard: shard, stuck: map[order.ID]route.Stream{}}
+}
 
 // Batch returns the batch of the records that are blocked or have been. They count as its memory until Ack.
 func (k *Keys) Batch() *Batch { return &k.batch }
 
 // Full reports whether that batch takes all the memory of the window.
-func (k *Keys) Full() bool { return k.batch.memory >= MaxBytes }
+func (k *Keys) Full() bool { return k.limits.Reaches(threshold.WindowBytes, k.batch.memory) }
 
 // Blocked returns the number of blocked records.
 func (k *Keys) Blocked() int { return k.blocked }

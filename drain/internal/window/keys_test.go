@@ -25,7 +25,7 @@ func wantIndexes(t *testing.T, l source.List, want ...uint64) {
 
 // firstCall tracks records with those keys, and returns the ones that may be sent.
 func firstCall(call order.Call, inStore map[order.ID]bool, ids ...order.ID) (*Keys, source.List) {
-	k, records := NewKeys(0), run(0, len(ids))
+	k, records := NewKeys(0, nil), run(0, len(ids))
 	records.Keys = ids
 	k.Track(records, time.Time{})
 	return k, k.Block(records, k.MustWait(records, order.Rule{Key: order.Field, Call: call}, inStore), route.Stream{})

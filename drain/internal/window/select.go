@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -25,12 +26,14 @@ type Selection struct {
 	end       wab.Position
 }
 
-// leastNewRanges keeps calls from becoming tiny near MaxHoles.
+// leastNewRanges keeps calls from becoming tiny near threshold.Holes.
 const leastNewRanges = 128
 
 // Select begins a selection. No key may be given twice.
 func (k *Keys) Select(keys []order.ID, t *Tracker) *Selection {
-	s := &Selection{keys: k, tracker: t, newRanges: max((MaxHoles-t.Holes())/4, leastNewRanges), end: t.cursor}
+	holes := t.limits.Of(threshold.Holes)
+	least := min(leastNewRanges, holes/2)
+	s := &Selection{keys: k, tracker: t, newRanges: max((holes-t.Holes())/4, least), end: t.cursor}
 	for _, key := range keys {
 		s.rests = append(s.rests, k.queues.Of(key))
 	}

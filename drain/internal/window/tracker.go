@@ -8,15 +8,13 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 )
 
-// MaxHoles limits the acknowledged ranges before a record with a key that is sent. Each blocked record can leave a hole
-// between two, and the cursor stores about 1,400. A restart would resend the records in any further ranges.
-const MaxHoles = 1000
-
 // Tracker moves a shard's cursor. It is not safe for concurrent use.
 type Tracker struct {
+	limits  *threshold.Set
 	cursor  wab.Position
 	read    wab.Position // the end of the last batch
 	acked   tally.Ranges // at or after the cursor; probes add ranges beyond read
@@ -30,8 +28,8 @@ type Tracker struct {
 }
 
 // NewTracker returns an empty window at a checkpoint.
-func NewTracker(at source.Checkpoint) *Tracker {
-	return &Tracker{cursor: at.Cursor, read: at.Cursor, acked: at.Acked}
+func NewTracker(at source.Checkpoint, limits *threshold.Set) *Tracker {
+	return &Tracker{limits: limits, cursor: at.Cursor, read: at.Cursor, acked: at.Acked}
 }
 
 // Cursor returns the cursor of the last commit.
@@ -58,12 +56,12 @@ func (t *Tracker) Holes() int { return len(t.acked) }
 // HolesBefore is like Holes for the ranges before a position.
 func (t *Tracker) HolesBefore(at wab.Position) int { return len(t.acked) - len(t.acked.After(at)) }
 
-// Horizon returns the position before which there are fewer than MaxHoles acknowledged ranges.
+// Horizon returns the position before which there are fewer than threshold.Holes acknowledged ranges.
 func (t *Tracker) Horizon() wab.Position {
-	if len(t.acked) < MaxHoles {
+	if !t.limits.Reaches(threshold.Holes, len(t.acked)) {
 		return wab.Position{Segment: math.MaxUint64}
 	}
-	return t.acked[MaxHoles-1].To
+	return t.acked[t.limits.Of(threshold.Holes)-1].To
 }
 
 // touchesAcked reports whether acknowledging a span would add no range.
@@ -154,7 +152,7 @@ func (t *Tracker) Commit() (p Progress, changed bool) {
 
 // mergeEmptyBatches joins adjacent batches without sub-batches, until the cursor can store all boundaries.
 func (t *Tracker) mergeEmptyBatches() {
-	for i := 0; len(t.batches) > wab.MaxMarks && i+1 < len(t.batches); {
+	for i := 0; len(t.batches) > t.limits.Of(threshold.WindowBatches) && i+1 < len(t.batches); {
 		earlier, later := t.batches[i], t.batches[i+1]
 		if earlier.references > 0 || later.references > 0 {
 			i++

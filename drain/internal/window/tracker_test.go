@@ -34,7 +34,7 @@ func push(t *Tracker, records source.List, saveEnd bool) *Batch {
 func TestTheCursorStopsAtTheFirstHoleAndEverythingCountsOnce(t *testing.T) {
 	const n = 50
 	for seed := range uint64(20) {
-		tracker := NewTracker(source.Checkpoint{Cursor: at(0)})
+		tracker := NewTracker(source.Checkpoint{Cursor: at(0)}, nil)
 		for i := range n {
 			push(tracker, run(i, 1), false)
 		}
@@ -58,7 +58,7 @@ func TestTheCursorStopsAtTheFirstHoleAndEverythingCountsOnce(t *testing.T) {
 }
 
 func TestAProbeDoesNotTakeTheCursorPastTheReader(t *testing.T) {
-	tracker := NewTracker(source.Checkpoint{Cursor: at(0)})
+	tracker := NewTracker(source.Checkpoint{Cursor: at(0)}, nil)
 	push(tracker, run(0, 2), false)
 	tracker.Ack(tally.Accepted, run(0, 3))
 	if p, _ := tracker.Commit(); p.Cursor != at(2) {
@@ -68,7 +68,7 @@ func TestAProbeDoesNotTakeTheCursorPastTheReader(t *testing.T) {
 }
 
 func TestBoundariesStayWithinWhatTheCursorStores(t *testing.T) {
-	tracker := NewTracker(source.Checkpoint{Cursor: at(0)})
+	tracker := NewTracker(source.Checkpoint{Cursor: at(0)}, nil)
 	for i := range 3 * wab.MaxMarks {
 		b := push(tracker, run(i, 1), false)
 		if fails := i == 0 || i == 10; !fails {
@@ -84,7 +84,7 @@ func TestBoundariesStayWithinWhatTheCursorStores(t *testing.T) {
 }
 
 func TestASaveCoversOnlyEarlierBatches(t *testing.T) {
-	tracker := NewTracker(source.Checkpoint{Cursor: at(0)})
+	tracker := NewTracker(source.Checkpoint{Cursor: at(0)}, nil)
 	earlier := push(tracker, run(0, 1), true)
 	done, _ := tracker.BeginSave()
 	later := push(tracker, run(1, 1), true)

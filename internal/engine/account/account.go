@@ -21,6 +21,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
@@ -41,6 +42,8 @@ type Options struct {
 	Former  map[int]cursorfile.State
 	// Runs has the earlier runs of the log that any sink remembers, for an account that begins now.
 	Runs []uint64
+
+	Thresholds *threshold.Set
 }
 
 // RunsOf returns Options.Runs, given the stored cursors of all sinks by name and shard.

@@ -7,16 +7,17 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/record"
 )
 
 // Each chunk of letters is synced at its successors before it leaves its store, so a crash only repeats a chunk.
 
-// migrateRecords and migrateBytes limit a chunk.
-const (
-	migrateRecords = 4000
-	migrateBytes   = 4 << 20
-)
+// isFullChunk reports whether a chunk of that size gets no more letters.
+func (a *Account) isFullChunk(letters, bytes int) bool {
+	limits := a.opts.Thresholds
+	return limits.Reaches(threshold.MigrationRecords, letters) || limits.Reaches(threshold.MigrationBytes, bytes)
+}
 
 // Migrate moves the letters of a store whose sink takes only the sources for which keeps is true, and returns their
 // number. It stops at the first failure, so the successors never get a letter without the earlier ones. Only damage is
@@ -34,7 +35,7 @@ func Migrate(ctx context.Context, from *deadletter.Store, keeps func(record.Sour
 		}
 		chunk = append(chunk, t)
 		bytes += len(t.Letter.Payload)
-		if len(chunk) < migrateRecords && bytes < migrateBytes {
+		if !successors[0].account.isFullChunk(len(chunk), bytes) {
 			continue
 		}
 		if err := moveChunk(ctx, from, chunk, successors); err != nil {

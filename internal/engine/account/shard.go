@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
@@ -123,3 +124,6 @@ func (s *Shard) Rewound(pos wab.Position) bool {
 	c, ok := s.sinkCursor.(*fanout.Consumer)
 	return ok && c.Rewound(pos)
 }
+
+// Thresholds is for threshold.From.
+func (s *Shard) Thresholds() *threshold.Set { return s.account.opts.Thresholds }

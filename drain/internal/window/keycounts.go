@@ -3,14 +3,16 @@ package window
 import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 )
 
-// Census counts the records of each key in a backlog, within the window and beyond it.
+// KeyCounts counts the records of each key in a backlog, within the window and beyond it.
 //
 // The window alone cannot tell many busy keys from an even backlog: it has a few records of each key in both cases.
 // The difference is whether a key with a far shorter queue waits beyond the window. Only such a key gains from a spill.
-type Census struct {
+type KeyCounts struct {
+	limits  *threshold.Set
 	queues  map[order.ID]counted // key 0 has the records without a key, and those of uncounted keys
 	records int
 }
@@ -20,16 +22,12 @@ type counted struct {
 	last    wab.Position
 }
 
-const (
-	// busyFactor is how many times as long as the shortest queue a busy one is. Chance makes smaller differences.
-	busyFactor = 8
-	// mostCounted limits the memory of a census. Each record of a further key counts as a queue of its own.
-	mostCounted = 1 << 14
-)
+// busyFactor is how many times as long as the shortest queue a busy one is. Chance makes smaller differences.
+const busyFactor = 8
 
-// Census begins a census with the records of the window.
-func (k *Keys) Census() *Census {
-	c := &Census{queues: map[order.ID]counted{}}
+// KeyCounts begins a count with the records of the window.
+func (k *Keys) KeyCounts() *KeyCounts {
+	c := &KeyCounts{limits: k.limits, queues: map[order.ID]counted{}}
 	for key, queue := range k.queues.All() {
 		c.queues[key] = counted{records: len(queue), last: wab.Position(queue[len(queue)-1].At)}
 		c.records += len(queue)
@@ -38,8 +36,8 @@ func (k *Keys) Census() *Census {
 }
 
 // Count adds a record, and reports whether it is certainly the first of a key.
-func (c *Census) Count(key order.ID, at wab.Position) (isFirst bool) {
-	if _, known := c.queues[key]; !known && len(c.queues) >= mostCounted {
+func (c *KeyCounts) Count(key order.ID, at wab.Position) (isFirst bool) {
+	if _, known := c.queues[key]; !known && c.limits.Reaches(threshold.CountedKeys, len(c.queues)) {
 		key = 0
 	}
 	queue := c.queues[key]
@@ -51,7 +49,7 @@ func (c *Census) Count(key order.ID, at wab.Position) (isFirst bool) {
 }
 
 // Keys returns the keys that have been counted, in any order.
-func (c *Census) Keys() (keys []order.ID) {
+func (c *KeyCounts) Keys() (keys []order.ID) {
 	for key := range c.queues {
 		if key != 0 {
 			keys = append(keys, key)
@@ -62,7 +60,7 @@ func (c *Census) Keys() (keys []order.ID) {
 
 // Busy returns the keys whose spill would let a far shorter queue be sent, or nil. No record from barrier on can be
 // sent at present. The keys that are inStore have more records than were counted.
-func (c *Census) Busy(barrier wab.Position, inStore map[order.ID]bool) map[order.ID]bool {
+func (c *KeyCounts) Busy(barrier wab.Position, inStore map[order.ID]bool) map[order.ID]bool {
 	shortest := c.records
 	for key, queue := range c.queues {
 		switch {
