@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -190,22 +188,6 @@ func (d *Delivery) Discard(ctx context.Context, cause tally.Kind, keepBytes int6
 
 // Pause pauses or resumes the drain. A held drain does not resume.
 func (d *Delivery) Pause(yes bool) { d.changePause(func() { d.paused = yes }) }
-
-// Hold returns why the drain awaits the records of another sink, or "".
-func (d *Delivery) Hold() string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.holds) == 0 {
-		return ""
-	}
-	return slices.Min(slices.Collect(maps.Values(d.holds)))
-}
-
-func (d *Delivery) awaits(sink string) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.holds[sink] != ""
-}
 
 func (d *Delivery) isPausedLocked() bool { return d.paused || d.spec.Held || len(d.holds) > 0 }
 

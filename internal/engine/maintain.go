@@ -27,11 +27,15 @@ func (e *Engine) maintain(ctx context.Context) {
 		wg.Go(func() { d.outages.Run(ctx) })
 		wg.Go(func() { d.scanBacklog(ctx) })
 	}
-	if !e.isHeld {
-		for _, from := range e.Removed {
+	forward := func(from Queue) {
+		if !e.isHeld {
 			wg.Go(func() { e.forward(ctx, from) })
 		}
 	}
+	for _, from := range e.Removed() {
+		forward(from)
+	}
+	e.retryUnread(ctx, forward)
 	wg.Wait()
 }
 
@@ -40,7 +44,7 @@ func (e *Engine) maintain(ctx context.Context) {
 func (e *Engine) compactQueues(ctx context.Context) {
 	reported := map[string]int64{}
 	for beat.Sleep(ctx, beat.Delay(0)) {
-		for _, q := range e.queues() {
+		for _, q := range e.Queues() {
 			if err := q.Letters.Compact(ctx); err != nil && ctx.Err() == nil {
 				e.opts.Log.Warn("cannot free or reserve space in the dead-letter queue; retrying", "sink", q.Name,
 					"error", err)
@@ -117,15 +121,21 @@ func (e *Engine) HasReclaimed() bool { return e.hasReclaimed.Load() }
 
 // RereadQueues finds the records in the DLQs for which the codec has got the key since Open.
 func (e *Engine) RereadQueues() {
-	reread := func(q Queue) {
-		if err := q.Letters.Reread(context.Background()); err != nil {
+	for _, q := range e.Queues() {
+		if err := e.reread(q); err != nil {
 			e.opts.Log.Error("cannot read the dead letters with the new keys; restart weir", "sink", q.Name, "error", err)
 		}
 	}
-	for _, q := range e.Removed {
-		reread(q)
+}
+
+func (e *Engine) reread(q Queue) (err error) {
+	e.migrating.Lock()
+	defer e.migrating.Unlock()
+	read := func() { err = q.Letters.Reread(context.Background()) }
+	if d := e.deliveryOf(q.Name); d != nil {
+		d.Account.Unlock(read)
+	} else {
+		read()
 	}
-	for _, d := range e.Deliveries {
-		d.Account.Unlock(func() { reread(d.Queue) })
-	}
+	return err
 }

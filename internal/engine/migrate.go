@@ -23,11 +23,15 @@ func keepsNothing(record.Source) bool { return false }
 // successors returns a Successor for each delivery.
 func (e *Engine) successors() (all []*account.Successor) {
 	for _, d := range e.Deliveries {
-		successor := d.Account.Successor(d.State().options)
-		successor.GotSpilled = d.noteFound
-		all = append(all, successor)
+		all = append(all, d.successor())
 	}
 	return all
+}
+
+func (d *Delivery) successor() *account.Successor {
+	successor := d.Account.Successor(d.State().options)
+	successor.GotSpilled = d.noteFound
+	return successor
 }
 
 // migrateRerouted moves the records that wait for a sink that no longer takes their source. A record that cannot be
@@ -61,32 +65,47 @@ func (d *Delivery) hasOthersLetters() bool {
 func (e *Engine) openRemoved() error {
 	names, err := datadir.Queues(e.data)
 	for _, name := range names {
-		if slices.ContainsFunc(e.Deliveries, func(d *Delivery) bool { return d.Name == name }) {
+		if e.deliveryOf(name) != nil {
 			continue
 		}
-		from, err := e.openQueue(name)
-		if err != nil {
+		if _, err := e.openRemovedQueue(name); err != nil {
 			e.opts.Unlimited.Warn("cannot read the dead letters of a removed sink", "sink", name, "error", err)
-			e.Unmigrated = err
-			continue
-		}
-		e.Removed = append(e.Removed, from)
-		queue := account.OfRemoved(from.Letters).Queue()
-		if queue.Records == 0 || e.isHeld {
-			continue
-		}
-		e.opts.Unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks "+
-			"that take their source", "sink", name, "letters", queue.Records, "final", queue.Final,
-			"command", "weir deadletter list --sink-name "+name)
-		if err := e.migrateRemoved(context.Background(), from); err != nil {
-			e.Unmigrated = err
-			e.holdSuccessors(from, err)
+			e.unread.unopened[name] = err
+			e.unmigrated = err
 		}
 	}
 	return err
 }
 
+// Unmigrated returns why Open has left records in the DLQ of a removed sink, or nil. Call it before Run.
+func (e *Engine) Unmigrated() error { return e.unmigrated }
+
+// openRemovedQueue fails only if it cannot open the DLQ.
+func (e *Engine) openRemovedQueue(name string) (Queue, error) {
+	from, err := e.openQueue(name)
+	if err != nil {
+		return from, err
+	}
+	e.mu.Lock()
+	e.removed = append(e.removed, from)
+	e.mu.Unlock()
+	queue := account.OfRemoved(from.Letters).Queue()
+	if queue.Records == 0 || e.isHeld {
+		return from, nil
+	}
+	e.opts.Unlimited.Warn("a removed sink has dead letters; those that are parked or requeued go to the sinks "+
+		"that take their source", "sink", name, "letters", queue.Records, "final", queue.Final,
+		"command", "weir deadletter list --sink-name "+name)
+	if err := e.migrateRemoved(context.Background(), from); err != nil {
+		e.unmigrated = err
+		e.holdSuccessors(from, err)
+	}
+	return from, nil
+}
+
 func (e *Engine) migrateRemoved(ctx context.Context, from Queue) error {
+	e.migrating.Lock()
+	defer e.migrating.Unlock()
 	n, err := account.Migrate(ctx, from.Letters, keepsNothing, e.successors())
 	if n > 0 {
 		e.opts.Log.Info("gave the letters of a removed sink to the sinks that take their source", "sink", from.Name,
@@ -108,8 +127,8 @@ func (e *Engine) holdSuccessors(from Queue, cause error) {
 	reason := fmt.Sprintf("To keep the order, it first needs the earlier records of the removed sink %s, which cannot "+
 		"be moved: %v. weir retries every second. Free some space, or check the disk", from.Name, cause)
 	for i, d := range e.Deliveries {
-		if awaits[i] && successors[i].KeepsOrder() {
-			d.changePause(func() { d.holds[from.Name] = reason })
+		if awaits[i] && account.KeepsOrder(d.State().options) {
+			d.hold(from.Name, reason)
 		}
 	}
 }
@@ -125,7 +144,9 @@ func (e *Engine) forward(ctx context.Context, from Queue) {
 			err = e.migrateRemoved(ctx, from)
 		}
 		if err == nil {
-			e.releaseSuccessors(from)
+			for _, d := range e.Deliveries {
+				d.release(from.Name)
+			}
 		} else if ctx.Err() == nil {
 			e.opts.Log.Warn("cannot hand over the letters of a removed sink; retrying", "sink", from.Name, "error", err)
 		}
@@ -133,16 +154,6 @@ func (e *Engine) forward(ctx context.Context, from Queue) {
 			beat.Sleep(ctx, retryInterval)
 		} else if version, err = from.Letters.WaitRequeued(ctx, version); err != nil {
 			return
-		}
-	}
-}
-
-// releaseSuccessors ends the holds for a removed sink. A running drain would find its new records only after it has
-// sent later ones, so each successor gets a new drain.
-func (e *Engine) releaseSuccessors(from Queue) {
-	for _, d := range e.Deliveries {
-		if d.awaits(from.Name) && d.Restart(nil, nil) == nil { // Run reports a failure
-			d.changePause(func() { delete(d.holds, from.Name) })
 		}
 	}
 }

@@ -23,9 +23,26 @@ type Queue struct {
 	Letters *deadletter.Store
 }
 
-// queues returns the DLQs of all sinks, including the removed ones.
-func (e *Engine) queues() []Queue {
-	all := slices.Clone(e.Removed)
+// Removed returns the DLQs of the sinks that are gone. Run adds those that Open could not read.
+func (e *Engine) Removed() []Queue {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return slices.Clone(e.removed)
+}
+
+// deliveryOf returns nil for a removed sink.
+func (e *Engine) deliveryOf(sink string) *Delivery {
+	for _, d := range e.Deliveries {
+		if d.Name == sink {
+			return d
+		}
+	}
+	return nil
+}
+
+// Queues returns the DLQs of all sinks, including the removed ones.
+func (e *Engine) Queues() []Queue {
+	all := e.Removed()
 	for _, d := range e.Deliveries {
 		all = append(all, d.Queue)
 	}
@@ -39,7 +56,11 @@ func (e *Engine) openQueue(sink string) (Queue, error) {
 	}
 	o := deadletter.Options{MaxBytes: e.opts.QueueBytes, Codec: e.opts.WAL.Codec}
 	letters, err := deadletter.Open(subdir{e.data, dir, e.opts.Thresholds}, o)
-	return Queue{Name: sink, Letters: letters}, err
+	if err != nil {
+		return Queue{}, err
+	}
+	e.noteMissingKeys(sink)
+	return Queue{Name: sink, Letters: letters}, nil
 }
 
 func (e *Engine) makeQueueDir(dir string) error {

@@ -21,6 +21,7 @@ type disk struct {
 	removing chan struct{} // see Queue
 	failed   func(error)   // Queue.StoreFailed
 
+	started       time.Time
 	busy          bool
 	closed        bool      // the store is
 	scanAt        time.Time // when to look for waiting letters; zero if there is no reason

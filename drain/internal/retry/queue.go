@@ -57,7 +57,7 @@ func (q *Queue) Run(ctx context.Context, shards Shards, reporter Reporter) error
 	keys := &keyOrder{index: &q.index, store: q.store, shards: shards, sender: q.sender}
 	d := &disk{
 		store: q.store, index: &q.index, keys: keys, loop: loop, sender: q.sender, shards: shards, reporter: reporter,
-		removing: q.removing, scanAt: time.Now(), failed: q.StoreFailed,
+		removing: q.removing, started: time.Now(), scanAt: time.Now(), failed: q.StoreFailed,
 	}
 	w := &worker{
 		index: &q.index, keys: keys, disk: d, loop: loop, sender: q.sender, shards: shards, reporter: reporter,

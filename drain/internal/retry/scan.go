@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/wab"
 )
 
 // scanPause is how many times its own duration must pass after a scan before the next. A scan reads the whole store,
@@ -59,6 +60,9 @@ func (d *disk) scan(start time.Time) {
 		if err != nil {
 			d.scanLater(now)
 		}
+		if err != nil && d.awaitsWholeScan(now) {
+			return
+		}
 		for _, block := range slices.SortedFunc(maps.Keys(found), compareBlocks) {
 			l := d.index.laneOf(block.stream, block.shard)
 			for _, letter := range found[block] {
@@ -70,6 +74,13 @@ func (d *disk) scan(start time.Time) {
 		d.index.loaded = true
 		d.shards.Wake()
 	})
+}
+
+// awaitsWholeScan reports whether a scan that has missed letters is of no use. They may be the first of any key, so a
+// sink with an order key waits for them, as long as the log does by default for a segment that it cannot read.
+func (d *disk) awaitsWholeScan(now time.Time) bool {
+	isInTime := now.Sub(d.started) < wab.Defaults().ReadTimeout
+	return !d.index.loaded && isInTime && d.sender.Router.Plan.Keyed()
 }
 
 // scanLater has letters that could not be read looked for again. They stay in the store.

@@ -108,6 +108,14 @@ func (a *Account) openShard(number int, cursor Cursor) *Shard {
 		for _, run := range a.opts.Runs {
 			s.tally.AddRun(run)
 		}
+		// After a crash, the log's own cursor may be the only one with a tally, although it is no longer used.
+		ofLog, _ := tally.Of(cursorfile.State{Note: a.opts.Log.Shards()[0].Note()})
+		for _, run := range ofLog.Runs {
+			s.tally.AddRun(run)
+		}
+		if isAdded := len(s.tally.Runs) > 0; isAdded { // otherwise the directory is new, or older than tallies
+			s.tally.Gained = tally.BitsOf(a.opts.Sources)
+		}
 	} else if s.tally.Sources != sources {
 		s.reroute()
 	}
@@ -145,6 +153,7 @@ func (s *Shard) reroute() {
 		t.Reroute(had, s.account.opts.Sources, oldest)
 	} else { // the cursor was stored with other routes, but without its tally
 		t.Restart(oldest)
+		t.Gained = tally.BitsOf(s.account.opts.Sources)
 	}
 	if t.Rerouted.Before(t.At) {
 		t.Rerouted = t.At

@@ -1,7 +1,6 @@
 package tally
 
 import (
-	"math"
 	"slices"
 
 	"github.com/weir-agent/weir/wab/record"
@@ -16,25 +15,29 @@ const maxCoverages = 8
 
 // Coverage says that the tally covers some sources from a position that may be before Tally.From.
 type Coverage struct {
-	Sources [4]uint64 // bit n%64 of word n/64 stands for source n
+	Sources SourceBits
 	From    segfile.Position
 }
 
 // Covers reports whether the tally's knowledge includes a record, if the sink takes its source.
 func (t *Tally) Covers(source record.Source, pos segfile.Position) bool {
-	covers := func(past Coverage) bool {
-		hasSource := past.Sources[source/64]&(1<<(source%64)) != 0
-		return hasSource && !pos.Before(past.From)
+	covers := func(past Coverage) bool { return past.Sources.Has(source) && !pos.Before(past.From) }
+	if !pos.Before(t.From) || slices.ContainsFunc(t.Coverages, covers) {
+		return true
 	}
-	return !pos.Before(t.From) || slices.ContainsFunc(t.Coverages, covers)
+	leftOut := func(s Span) bool { return s.Kind == Mixed && (Ranges{s.Range}).Has(pos) }
+	return t.Backfilled.Has(source) && !slices.ContainsFunc(t.Spans, leftOut)
 }
 
 // Reroute notes that the sink takes the sources of next instead of those of former. Its new sources begin at from.
 func (t *Tally) Reroute(former, next record.SourceSet, from segfile.Position) {
-	stays := bitsOf(next)
+	stays := BitsOf(next)
+	lost := BitsOf(former).Without(stays)
+	t.Gained = t.Gained.Without(lost).With(stays.Without(BitsOf(former)))
+	t.Backfilled = t.Backfilled.Without(lost)
 	var kept []Coverage
 	var covered [4]uint64
-	for _, past := range slices.Concat(t.Coverages, []Coverage{{Sources: bitsOf(former), From: t.From}}) {
+	for _, past := range slices.Concat(t.Coverages, []Coverage{{Sources: BitsOf(former), From: t.From}}) {
 		for word := range past.Sources {
 			past.Sources[word] &= stays[word] &^ covered[word]
 			covered[word] |= past.Sources[word]
@@ -60,13 +63,5 @@ func (t *Tally) Reroute(former, next record.SourceSet, from segfile.Position) {
 func (t *Tally) Restart(from segfile.Position) {
 	t.From = from
 	t.Coverages = nil
-}
-
-func bitsOf(set record.SourceSet) (bits [4]uint64) {
-	for n := range math.MaxUint8 + 1 {
-		if set.Has(record.Source(n)) {
-			bits[n/64] |= 1 << (n % 64)
-		}
-	}
-	return bits
+	t.Backfilled = SourceBits{}
 }

@@ -7,7 +7,8 @@ import (
 )
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
-// values in the order of fields and of trailer. If there are coverages, their number and their values follow.
+// values in the order of fields and of trailer. The number of coverages, their values and those of backfill follow,
+// as far as they are needed.
 const version = 1
 
 // fields calls visit for each stored value.
@@ -52,6 +53,15 @@ func (t *Tally) coverages(visit func(*uint64)) {
 	}
 }
 
+// backfill calls visit for the values that version 1.6.0 lacks, and treats in the same way.
+func (t *Tally) backfill(visit func(*uint64)) {
+	for _, set := range []*SourceBits{&t.Gained, &t.Backfilled} {
+		for word := range set {
+			visit(&set[word])
+		}
+	}
+}
+
 // Note returns the stored form of t.
 func (t *Tally) Note() cursorfile.Note {
 	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
@@ -61,9 +71,13 @@ func (t *Tally) Note() cursorfile.Note {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	if len(t.Coverages) > 0 {
+	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{}
+	if len(t.Coverages) > 0 || hasBackfill {
 		b = append(b, byte(len(t.Coverages)))
 		t.coverages(write)
+	}
+	if hasBackfill {
+		t.backfill(write)
 	}
 	return cursorfile.Note{Data: b}
 }
@@ -118,6 +132,9 @@ func parse(b []byte) (t Tally, ok bool) {
 		t.Coverages = make([]Coverage, b[0])
 		b = b[1:]
 		t.coverages(read)
+	}
+	if len(b) > 0 {
+		t.backfill(read)
 	}
 	return t, ok
 }

@@ -96,6 +96,9 @@ type Tally struct {
 	From segfile.Position
 	// Coverages extends that knowledge to earlier records, for the sources that the sink has kept. The oldest is first.
 	Coverages []Coverage
+	// Gained has the new sources whose earlier records the sink has yet to copy from the DLQs of other sinks. For those
+	// in Backfilled, it has copied all that are in no Mixed span.
+	Gained, Backfilled SourceBits
 	// Sources is a hash of the sink's sources, and Rerouted is how far the cursor had come when they last changed.
 	// Before that position, a span may hold for some sources only.
 	Sources  uint64
@@ -120,6 +123,15 @@ type Store struct {
 	// Unknown counts the records that were missing from the store without an explanation, and AcknowledgedUnknown
 	// is that number at the last acknowledgement.
 	Unknown, AcknowledgedUnknown uint64
+}
+
+// Clone returns a copy that shares nothing with t.
+func (t *Tally) Clone() Tally {
+	c := *t
+	c.Coverages = slices.Clone(t.Coverages)
+	c.Spans = slices.Clone(t.Spans)
+	c.Runs = slices.Clone(t.Runs)
+	return c
 }
 
 // Queued returns how many records the dead-letter queue should hold. Only the sum over all shards has a meaning.

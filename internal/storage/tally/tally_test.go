@@ -25,6 +25,8 @@ func TestAFullTallyForgetsDetailsButNoLoss(t *testing.T) {
 	}
 	widest := Coverage{Sources: [4]uint64{1 << 63, 1 << 63, 1 << 63, 1 << 63}, From: lost(0)}
 	full.Coverages = slices.Repeat([]Coverage{widest}, maxCoverages)
+	full.Gained = widest.Sources
+	full.Backfilled = widest.Sources.With(SourceBits{1})
 	file := cursorfile.New(vfstest.NewDisk(), "cursor", 1, 0)
 	if err := file.Save(cursorfile.State{Note: full.Note()}); err != nil {
 		t.Fatal(err)

@@ -61,7 +61,7 @@ func (set *sinkSet) opened(cfg *config.Config) {
 	for _, v := range set.deliveries {
 		set.downstream.SetOrder(v.Name, v.State().Order)
 	}
-	for _, q := range set.storage.engine.Removed {
+	for _, q := range set.storage.engine.Removed() {
 		set.removed = append(set.removed, admin.LetterStore{Sink: q.Name, Store: q.Letters, Removed: true})
 	}
 	set.rememberSink(cfg)

@@ -3,6 +3,7 @@ package inventory
 import (
 	"errors"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
@@ -12,7 +13,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Migration is what a start does to the dead-letter queue of a sink that is removed, or that loses a source.
+// Migration is what a start does to the DLQ of a sink that is removed, or that loses or shares a source.
 type Migration struct {
 	Sink    string
 	Removed bool
@@ -32,14 +33,16 @@ func Migrations(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Migration,
 	inLog, unlisted := notPassed(data)
 	var successors []*account.Successor
 	kept := map[string]record.SourceSet{}
+	mayBackfill := false
 	for _, s := range sinks {
 		kept[s.Name] = cfg.SourcesFor(s, plan.Numbers)
 		successors = append(successors, account.NewSuccessor(kept[s.Name], cfg.DrainOf(s), former[cfg.CursorName(s)], inLog))
+		mayBackfill = mayBackfill || successors[len(successors)-1].MayLack()
 	}
 	names, err := datadir.Queues(data)
 	for _, name := range names {
 		sources, isConfigured := kept[name]
-		if isConfigured && sources.All() {
+		if isConfigured && sources.All() && !mayBackfill {
 			continue
 		}
 		queue, failed := OpenQueue(cfg.WAB.Dir, name, codec)
@@ -56,8 +59,11 @@ func Migrations(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Migration,
 			}
 			h.count(&t, func(successor int) string { return sinks[successor].Name })
 		}
+		if isConfigured && mayBackfill {
+			h.countCopies(queue, sources, sinks, successors)
+		}
 		queue.Close()
-		if h.Spilled+h.Parked+h.Dead+h.Staying > 0 {
+		if h.Spilled+h.Parked+h.Dead+h.Staying > 0 || len(h.Gains) > 0 {
 			all = append(all, h)
 		}
 		err = errors.Join(err, failed)
@@ -82,6 +88,22 @@ func (h *Migration) count(t *account.Transfer, nameOf func(successor int) string
 		h.Spilled++
 		for _, successor := range t.To {
 			h.Gains[nameOf(successor)]++
+		}
+	}
+}
+
+// countCopies counts the spilled records that stay in the queue, and that a backfill copies.
+func (h *Migration) countCopies(queue *account.Stored, kept record.SourceSet, sinks []*config.Sink,
+	successors []*account.Successor,
+) {
+	for letter, err := range queue.All() {
+		if err != nil || letter.Kind() != deadletter.Spilled || !kept.Has(letter.Source) { // the caller has the error
+			continue
+		}
+		for i, s := range sinks {
+			if s.Name != h.Sink && successors[i].Lacks(&letter) {
+				h.Gains[s.Name]++
+			}
 		}
 	}
 }

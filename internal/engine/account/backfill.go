@@ -1,0 +1,136 @@
+package account
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/storage/tally"
+)
+
+// A sink that is added, or gains a source, starts at the log's cursor. That has passed the records that wait in the
+// DLQs of other sinks. If the sink got those only once their sink is removed, they would follow later records of their
+// keys. So a sink that keeps an order is backfilled: it gets copies before it sends anything.
+//
+//	a letter of a gained source that is   is copied
+//	spilled, blocked, requeued            as it is
+//	failed                                as requeued
+//	dead                                  as requeued, if it holds back its key at both sinks
+//
+// The tally has the state of each source, so a crash only repeats the copy:
+//
+//	Gained       the backfill is due
+//	Backfilled   it was complete, so a migration need not repeat a letter, except those in Mixed spans
+//	neither      a migration gives the sink every letter from before its start
+
+// Origin is the DLQ of another sink.
+type Origin struct {
+	Letters *deadletter.Store
+	Options drain.Options // zero if the sink is gone
+}
+
+// KeepsOrder reports whether a sink must have earlier letters before it sends later records.
+func KeepsOrder(o drain.Options) bool { return o.OrderKey != "" || o.NeverOvertake }
+
+func deadBlocksKey(o drain.Options) bool { return o.OrderKey != "" && o.NeverOvertake }
+
+// AwaitsBackfill reports whether the sink has gained a source since the last Backfill.
+func (a *Account) AwaitsBackfill() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.ContainsFunc(a.shards, func(s *Shard) bool { return s.tally.Gained != tally.SourceBits{} })
+}
+
+// Backfill applies the table, and returns the number of copies. isComplete says that there is no other origin. After an
+// error, call it again. The successor must come from Account.Successor.
+func (h *Successor) Backfill(ctx context.Context, origins []Origin, isComplete bool) (copied int, err error) {
+	b := backfill{to: h, isComplete: isComplete && h.keepsOrder, left: map[int]tally.Ranges{}}
+	if !h.keepsOrder {
+		origins = nil
+	}
+	for _, from := range origins {
+		if err := b.copyFrom(ctx, from); err != nil {
+			return b.copied, err
+		}
+	}
+	b.finish()
+	return b.copied, nil
+}
+
+// MayLack reports whether a backfill is due.
+func (h *Successor) MayLack() bool { return h.keepsOrder && h.gained(0) != tally.SourceBits{} }
+
+// Lacks reports whether a backfill has to deal with a letter of another sink.
+func (h *Successor) Lacks(l *deadletter.Letter) bool {
+	return h.keepsOrder && h.gained(l.Shard).Has(l.Source) && !h.hasOwnCopy(l)
+}
+
+// backfill is one attempt at the copy.
+type backfill struct {
+	to         *Successor
+	copied     int
+	left       map[int]tally.Ranges // the dead letters that were not copied, by shard
+	isComplete bool                 // no other letter can have been missed
+}
+
+func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
+	own := b.to.account
+	copiesDead := b.to.deadBlocksKey && deadBlocksKey(from.Options)
+	if from.Letters.Stats().Damages > 0 { // a later start may be able to read more
+		b.isComplete = false
+	}
+	var chunk []deadletter.Letter
+	bytes := 0
+	for l, err := range inLogOrder(from.Letters) {
+		switch {
+		case IsDamage(err):
+			b.isComplete = false
+			continue
+		case err != nil:
+			return err
+		case !b.to.Lacks(&l), own.opts.Letters.Has(l.ID):
+			continue
+		case l.Kind() == deadletter.Dead && !copiesDead:
+			shard, pos, _ := b.to.places.Of(&l.Coordinate)
+			b.left[shard] = append(b.left[shard], tally.Run(pos, 1))
+			continue
+		case l.Kind() == deadletter.Dead, l.Kind() == deadletter.Failed:
+			l = l.As(deadletter.Requeued)
+		}
+		chunk = append(chunk, l)
+		bytes += len(l.Payload)
+		if !own.isFullChunk(len(chunk), bytes) {
+			continue
+		}
+		if err := b.store(ctx, chunk); err != nil {
+			return err
+		}
+		chunk = nil
+		bytes = 0
+	}
+	return b.store(ctx, chunk)
+}
+
+func (b *backfill) store(ctx context.Context, chunk []deadletter.Letter) error {
+	if err := b.to.inherit(ctx, chunk); err != nil {
+		return err
+	}
+	b.copied += len(chunk)
+	return nil
+}
+
+// finish needs no sync. The copies are durable, and the tally is stored no later than the sink's first progress.
+func (b *backfill) finish() {
+	a := b.to.account
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, s := range a.shards {
+		if b.isComplete {
+			s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: b.left[s.number]})
+			s.tally.Backfilled = s.tally.Backfilled.With(s.tally.Gained)
+		}
+		s.tally.Gained = tally.SourceBits{}
+		s.noteLocked()
+	}
+}

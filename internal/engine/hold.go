@@ -1,0 +1,169 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/internal/engine/datadir"
+)
+
+// A sink that keeps an order is held while a DLQ may have earlier records that it cannot get:
+//
+//	the DLQ of              which                           holds the sink until
+//	itself                  needs a missing key             it is read, or wab.Options.ReadTimeout has passed
+//	a removed sink          does so, or cannot be opened    likewise
+//	a removed sink          cannot be migrated              that succeeds; see migrate.go
+//	any, before a backfill  needs a missing key             it is read, or the same timeout
+//	any, before a backfill  cannot be copied                that succeeds
+
+// anyQueue is the key in Delivery.holds for the holds of this file. No sink has that name.
+const anyQueue = ""
+
+// unreadQueues has the DLQs that Open could not read whole, by their sinks. Open owns it, and then retryUnread.
+type unreadQueues struct {
+	unopened map[string]error
+	locked   map[string][]uint32 // the ids of the missing keys
+	deadline time.Time
+}
+
+// noteMissingKeys finds the missing keys of a DLQ that has just been opened.
+func (e *Engine) noteMissingKeys(sink string) {
+	missing := e.opts.WAL.Codec.Missing()
+	if len(missing) == 0 {
+		return
+	}
+	uses := datadir.Uses{}
+	if uses.AddDir(e.data, datadir.DeadLetterDir(sink), e.opts.WAL.Codec, datadir.Whole) != nil {
+		e.unread.locked[sink] = slices.Sorted(maps.Keys(missing)) // it may need any of them
+	} else if len(uses) > 0 {
+		e.unread.locked[sink] = uses.IDs()
+	}
+}
+
+// retryUnread ends the holds as soon as it can. It calls opened with each DLQ that it has opened.
+func (e *Engine) retryUnread(ctx context.Context, opened func(Queue)) {
+	isHeld := func(d *Delivery) bool { return d.awaits(anyQueue) }
+	hasWork := func() bool {
+		isInTime := time.Now().Before(e.unread.deadline)
+		hasUnread := len(e.unread.unopened)+len(e.unread.locked) > 0
+		return isInTime && hasUnread || slices.ContainsFunc(e.Deliveries, isHeld)
+	}
+	for hasWork() && beat.Sleep(ctx, retryInterval) {
+		for name := range e.unread.unopened {
+			if q, err := e.openRemovedQueue(name); err == nil {
+				delete(e.unread.unopened, name)
+				opened(q)
+			}
+		}
+		for _, q := range e.Queues() {
+			if e.unlock(ctx, q) {
+				delete(e.unread.locked, q.Name)
+			}
+		}
+		e.updateHolds(ctx)
+	}
+}
+
+// unlock reads a locked DLQ again if all its keys are back. It reports whether its records are now with their sinks.
+func (e *Engine) unlock(ctx context.Context, q Queue) bool {
+	keys, isLocked := e.unread.locked[q.Name]
+	missing := e.opts.WAL.Codec.Missing()
+	isMissing := func(id uint32) bool { return !missing[id].IsZero() }
+	if !isLocked || slices.ContainsFunc(keys, isMissing) || e.reread(q) != nil {
+		return false
+	}
+	keepsRecords := e.deliveryOf(q.Name) != nil || e.isHeld
+	return keepsRecords || e.migrateRemoved(ctx, q) == nil // forward reports a failure
+}
+
+// updateHolds applies the table, and makes the backfills that are due.
+func (e *Engine) updateHolds(ctx context.Context) {
+	for _, d := range e.Deliveries {
+		reason := e.whyUnread(d)
+		if reason == "" {
+			reason = e.backfill(ctx, d)
+		}
+		if reason == "" {
+			d.release(anyQueue)
+		} else {
+			d.hold(anyQueue, reason)
+		}
+	}
+}
+
+// whyUnread returns why d must wait for a DLQ that is not read, or "".
+func (e *Engine) whyUnread(d *Delivery) string {
+	if !account.KeepsOrder(d.State().options) || !time.Now().Before(e.unread.deadline) {
+		return ""
+	}
+	const format = "To keep the order, it first needs the earlier records in the dead-letter queue of sink %s, " +
+		"which %s. After wab.read_timeout, weir goes on with later records"
+	for _, name := range slices.Sorted(maps.Keys(e.unread.locked)) {
+		isRemoved := e.deliveryOf(name) == nil
+		if name == d.Name || isRemoved || d.Account.AwaitsBackfill() {
+			return fmt.Sprintf(format, name, "need a missing encryption key. Restore the key")
+		}
+	}
+	if len(e.unread.unopened) == 0 {
+		return ""
+	}
+	name := slices.Min(slices.Collect(maps.Keys(e.unread.unopened)))
+	return fmt.Sprintf(format, name, "cannot be read: "+e.unread.unopened[name].Error())
+}
+
+// backfill gives d the earlier records of the sources that it has gained. It returns why d must wait, or "".
+func (e *Engine) backfill(ctx context.Context, d *Delivery) string {
+	if d.spec.Held || !d.Account.AwaitsBackfill() {
+		return ""
+	}
+	var origins []account.Origin
+	for _, q := range e.Removed() {
+		origins = append(origins, account.Origin{Letters: q.Letters})
+	}
+	for _, other := range e.Deliveries {
+		if other != d {
+			origins = append(origins, account.Origin{Letters: other.Letters, Options: other.State().options})
+		}
+	}
+	e.migrating.Lock()
+	defer e.migrating.Unlock()
+	n, err := d.successor().Backfill(ctx, origins, len(e.unread.unopened) == 0)
+	if n > 0 {
+		d.Log.Info("copied the earlier records that other sinks have spilled or parked, to keep the order", "records", n)
+	}
+	if err != nil {
+		return fmt.Sprintf("To keep the order, it first needs the earlier records that other sinks have spilled or "+
+			"parked, which cannot be copied: %v. weir retries every second. Free some space, or check the disk", err)
+	}
+	return ""
+}
+
+func (d *Delivery) hold(sink, reason string) { d.changePause(func() { d.holds[sink] = reason }) }
+
+// release ends a hold. A running drain would find its new records only after it has sent later ones, so it is replaced.
+func (d *Delivery) release(sink string) {
+	if d.awaits(sink) && d.Restart(nil, nil) == nil { // Run reports a failure
+		d.changePause(func() { delete(d.holds, sink) })
+	}
+}
+
+// Hold returns why the drain awaits earlier records, or "".
+func (d *Delivery) Hold() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.holds) == 0 {
+		return ""
+	}
+	return slices.Min(slices.Collect(maps.Values(d.holds)))
+}
+
+func (d *Delivery) awaits(sink string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.holds[sink] != ""
+}

@@ -1,0 +1,153 @@
+package engine_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/sinks"
+)
+
+func withLockedSpill(w *world) {
+	w.addKey()
+	withBusyKey(w)
+	awaitSpill(w)
+	w.must(w.stop())
+	w.addKey()
+	w.lacksKeys = true
+}
+
+func (w *world) hasArrived(p *endpoint, e *event) (has bool) {
+	w.locked(func() { has = p.arrived[e.number] })
+	return has
+}
+
+func TestAMissingKeyHoldsAnOrderedSinkUntilTheTimeout(t *testing.T) {
+	changes := map[string]func(*world){
+		"its own DLQ":  func(*world) {},
+		"renamed sink": func(w *world) { w.configure(w.orderedEndpoint()) },
+		"added sink":   func(w *world) { w.configure(w.endpoints[0], w.orderedEndpoint()) },
+	}
+	for name, change := range changes {
+		for _, wait := range []time.Duration{readTimeout - time.Minute, readTimeout + time.Minute} {
+			t.Run(fmt.Sprint(name, "/", wait), func(t *testing.T) {
+				simulate(t, 1, func(w *world) {
+					withLockedSpill(w)
+					change(w)
+					isOver := wait > readTimeout
+					for _, e := range w.events {
+						e.mayBeLate = isOver
+					}
+					w.must(w.start())
+					later := w.newEvents(0, 0)
+					w.must(w.push(later))
+					time.Sleep(wait)
+					for i, p := range w.endpoints {
+						hold := w.engine.Deliveries[i].Hold()
+						if w.hasArrived(p, later[0]) != isOver || strings.Contains(hold, "encryption key") == isOver {
+							w.t.Errorf("%s has the later record: %t; its hold: %q", p.name, w.hasArrived(p, later[0]), hold)
+						}
+					}
+					w.restoreKeys()
+					removeAllButLast(w)
+					w.settle()
+				})
+			})
+		}
+	}
+}
+
+func TestRecordsComeBackFromTheQuarantineWithTheirKey(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.addKey()
+		p := w.newEndpoint(drain.Options{}, sinks.Abilities{})
+		p.outage = unreachable
+		w.configure(p)
+		withBusyKey(w)
+		w.must(w.stop())
+		w.addKey()
+		w.lacksKeys = true
+		p.outage = 0
+		w.must(w.start())
+		later := w.newEvents(0, 0)
+		w.must(w.push(later))
+		time.Sleep(readTimeout + time.Minute)
+		if !w.hasArrived(p, later[0]) {
+			w.t.Error("the sink has not gone on after the timeout")
+		}
+		w.settle()
+	})
+}
+
+// The backfill leaves the letter out, so it must not count as proof that the added sink has had the record.
+func TestADeadLetterThatIsParkedAfterABackfillIsStillMigrated(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		o := drain.Options{OrderKey: "{.key}", BatchRecords: 1}
+		old := w.newEndpoint(o, sinks.Abilities{OneByOne: true})
+		old.refuses[0] = 400
+		w.configure(old)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 10)))
+		for key := 11; w.letters(deadletter.Dead) == 0; key++ { // it dies once others have been accepted
+			w.must(w.push(w.newEvents(0, key)))
+			time.Sleep(10 * time.Second)
+		}
+		w.must(w.stop())
+		w.configure(old, w.newEndpoint(o, sinks.Abilities{}))
+		old.refuses[0] = 500
+		w.must(w.start())
+		w.requeue()
+		w.must(w.push(w.newEvents(0, 1)))
+		time.Sleep(time.Minute)
+		if n := w.letters(deadletter.Failed); n != 1 {
+			w.t.Fatalf("%d records are parked", n)
+		}
+		removeAllButLast(w)
+		w.settle()
+	})
+}
+
+func TestAnAddedSinkGetsASpillOnceAndOnlyIfItKeepsAnOrder(t *testing.T) {
+	for _, orderKey := range []string{"{.key}", ""} {
+		simulate(t, 1, func(w *world) {
+			withSecondSink(w)
+			added := w.endpoints[1]
+			added.options = drain.Options{OrderKey: orderKey}
+			w.must(w.start())
+			time.Sleep(time.Minute)
+			if has := w.hasArrived(added, w.events[20]); has != added.keepsOrder() {
+				w.t.Errorf("with the order key %q, it has the spill: %t", orderKey, has)
+			}
+			removeAllButLast(w)
+			w.must(w.start())
+			w.awaitIdle()
+			w.locked(func() {
+				if added.arrivals != added.firstTime || !added.arrived[20] {
+					w.t.Errorf("%d records have arrived %d times", added.firstTime, added.arrivals)
+				}
+			})
+		})
+	}
+}
+
+func TestTheDefaultLimitFollowsFreedSpace(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		const free = 8 << 20
+		w.disk.SetFree(free)
+		running(w)
+		time.Sleep(time.Minute)
+		if limit := w.engine.WAL.MaxBytes(); limit > free {
+			w.t.Errorf("the limit is %d", limit)
+		}
+		w.settle()
+		w.engine.SetLimits(free, -1)
+		w.disk.SetFree(2 * diskBytes)
+		time.Sleep(time.Minute)
+		if limit := w.engine.WAL.MaxBytes(); limit != free {
+			w.t.Errorf("a configured limit has become %d", limit)
+		}
+	})
+}
