@@ -1,7 +1,7 @@
 # These take minutes to hours. See docs/development/testing.md, "Long runs".
 
 ##@ Long runs
-.PHONY: crash faults simulate operator once fleet sinks-test receivers sources frameworks chaos cluster-chaos flakes \
+.PHONY: crash faults simulate engine once fleet sinks-test receivers sources frameworks chaos cluster-chaos flakes \
 	fuzz planted combined combined-shrink
 
 crash: ## test every crash and fault point of the log (plain, with sources, wide ones, compressed, encrypted), then CRASH_POINTS (default 100000) in random workloads
@@ -30,9 +30,10 @@ combined: ## combine settings, faults and procedures in HISTORIES generated hist
 combined-shrink: ## remove steps and settings from the failing history of SEED, or of the file PLAN, while it still fails
 	$(COMBINED) -run '^TestShrink$$' -args -shrink -seed $(or $(SEED),1) -plan '$(abspath $(PLAN))' $(ARGS)
 
-operator: ## change the configuration under a backlog in HISTORIES generated histories (default 1000), from SEED
-	$(GO) test -count=1 -timeout 0 -v ./cmd/weir/e2e/operations -run '^TestOperatorHistories$$' \
-		-args -histories $(or $(HISTORIES),1000) -seed $(or $(SEED),1)
+engine: ## simulate the whole engine in HISTORIES generated histories (default 10000), from SEED
+	@log=$$(mktemp); $(GO) test -count=1 -timeout 0 -v ./internal/engine -run '^TestEngineHistories$$' \
+		-args -seeds $(or $(HISTORIES),10000) -seed $(or $(SEED),1) $(ARGS) >$$log 2>&1; status=$$?; \
+		grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 
 once: sinks-servers faults-tools ## send EVENTS (default 1000000) from all six clients through KILLS (default 1000) kills and power cuts, and count each at four destinations
 	programs=$$(clients/once.sh) && \

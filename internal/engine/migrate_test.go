@@ -185,7 +185,7 @@ func TestALossInTheQueueOfARemovedSinkIsReported(t *testing.T) {
 		e := engineWith(t, storeWith(t, vfstest.NewDisk()), drain.Options{})
 		defer e.WAL.Close()
 		e.opts.Unlimited = e.opts.Log
-		e.Removed = []Queue{{Name: "gone", Letters: storeWith(t, disk, dead)}}
+		e.removed = []Queue{{Name: "gone", Letters: storeWith(t, disk, dead)}}
 		for _, name := range disk.Names() {
 			if err := disk.Remove(name); err != nil {
 				t.Fatal(err)

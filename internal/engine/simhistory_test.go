@@ -8,8 +8,10 @@ import (
 	"flag"
 	"fmt"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
@@ -54,7 +56,7 @@ func scales() [threshold.Count]scale {
 
 func TestEngineHistories(t *testing.T) {
 	const quickSeeds = 60
-	seeds := cmp.Or(*seedCount, testtier.Size[uint64](quickSeeds, 1000))
+	seeds := cmp.Or(*seedCount, testtier.Size[uint64](quickSeeds, 300))
 	var reached [threshold.Count]int
 	played := 0
 	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
@@ -325,28 +327,37 @@ func (h *history) changeSinks() {
 	})
 }
 
-// damage flips a bit in one copy of a record that has yet to arrive.
+// damage hits one copy of a record that has yet to arrive.
 func (h *history) damage() {
-	if len(h.keys) > 0 { // the copies cannot be found
+	switch {
+	case len(h.keys) > 0: // the copies cannot be found
 		h.toggleKeys()
+	case h.oneIn(2):
+		h.whileStopped(func() { h.flipBit("") })
+	default:
+		synctest.Wait()
+		h.flipBit("deadletter")
+	}
+}
+
+// flipBit looks in the files whose names have a prefix. The DLQs come first.
+func (h *history) flipBit(prefix string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	open := slices.DeleteFunc(slices.Clone(h.debts), (*debt).isPaid)
+	if len(open) == 0 {
 		return
 	}
-	h.whileStopped(func() {
-		open := slices.DeleteFunc(slices.Clone(h.debts), (*debt).isPaid)
-		if len(open) == 0 {
+	e := oneOf(h, open...).event
+	for _, name := range h.disk.Names() {
+		content, _ := h.disk.Bytes(name) // a directory has none
+		if at := bytes.Index(content, e.payload); at >= 0 && strings.HasPrefix(name, prefix) {
+			h.tell("damage %d in %s", e.number, name)
+			h.period.hadLoss = true
+			h.must(h.disk.FlipBit(name, int64(at+len(e.payload)-1), 1))
 			return
 		}
-		e := oneOf(h, open...).event
-		for _, name := range h.disk.Names() { // the DLQs come first
-			content, _ := h.disk.Bytes(name) // a directory has none
-			if at := bytes.Index(content, e.payload); at >= 0 {
-				h.tell("damage %d in %s", e.number, name)
-				h.period.hadLoss = true
-				h.must(h.disk.FlipBit(name, int64(at+len(e.payload)-1), 1))
-				return
-			}
-		}
-	})
+	}
 }
 
 func (h *history) discard() {

@@ -40,7 +40,7 @@ var omittedSettings = []omission{
 	omit("only the edge of a history has this sink; cmd/weir/e2e/fleet disturbs its links", "sink.weida.*"),
 	omit("its records are no lines with an order key, and it stores them as the HTTP source does", "source.otlp.*"),
 	omit("the socket's protocol over another transport", "listener.tls.*"),
-	omit("TestOperatorHistories draws named sources", "source.name", "source.type"),
+	omit("TestSourcesChangeUnderABacklog has named sources", "source.name", "source.type"),
 	omit("the HTTP source of a history has one path; TestRequestsFollowTheirPaths has several", "sink.paths"),
 	omit("it only changes how weir is observed", slices.Concat(
 		in("log", "level format"),
@@ -60,7 +60,7 @@ var omittedSettings = []omission{
 		"plain_patterns exclude start_at ignore_older encoding container format record_start line_timeout")...),
 	omit("it needs a broker; cmd/weir/e2e/fleet has one", "source.weida.url"),
 	omit("a forgotten producer's duplicates cannot be told from a fault", "wab.max_writers", "wab.writer_idle_time"),
-	omit("TestOperatorHistories draws missing keys", "wab.read_timeout"),
+	omit("TestEngineHistories draws missing keys", "wab.read_timeout"),
 	omit("another way to read the same keys", "wab.key_env", "wab.key_command"),
 	omit("it authenticates a request, and changes no record's fate", in("sink.http",
 		`header_files header_env token_file token_env username password_file password_env cert_file key_file ca_file

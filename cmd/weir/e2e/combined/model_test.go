@@ -159,8 +159,7 @@ func (m *model) add(source, key, text string, shard int) *record {
 	r.payload = fmt.Appendf(nil, `{"n":%d,"key":%q,"t":%q}`, r.number, r.key, text)
 	m.records = append(m.records, r)
 	for _, d := range m.destinations {
-		routed := d.selects(source)
-		d.claims = append(d.claims, claim{routed: routed, unordered: !routed})
+		d.claims = append(d.claims, claim{routed: d.selects(source)})
 	}
 	return r
 }

@@ -93,7 +93,7 @@ func TestTheLimitOfASpillIsNamed(t *testing.T) {
 	r.run("status", 0, "drain.deadletter_max_bytes allows no more")
 }
 
-func TestSpilledRecordsStayBacklogAtTheirHeir(t *testing.T) {
+func TestSpilledRecordsStayBacklogAtTheirSuccessor(t *testing.T) {
 	t.Parallel()
 	r := newSpillRig(t, t.TempDir())
 	r.spillAll(importEvents)

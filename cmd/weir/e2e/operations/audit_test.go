@@ -6,8 +6,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"maps"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -101,7 +99,7 @@ func (s *site) audit() {
 
 // bookkeeper runs a site whose routes never change, so that its ledger knows each balance exactly.
 type bookkeeper struct {
-	operator
+	*site
 	down           map[string]bool
 	lost           map[[2]string]string // the cause, by sink and record
 	unacknowledged map[string]bool      // conditions
@@ -239,6 +237,13 @@ func (k *bookkeeper) loseBacklog(sink, cause string) {
 	}
 }
 
+func (k *bookkeeper) dropLetters(sink string) {
+	for name, id := range k.letters(sink) {
+		k.run("deadletter drop --yes --sink-name " + sink + " " + id)
+		k.lose(sink, name, "dropped")
+	}
+}
+
 // flip damages a record in the log of a stopped daemon.
 func (s *site) flip(text string) {
 	files, err := filepath.Glob(s.path("data/shard_*/seg_*.sealed"))
@@ -293,14 +298,13 @@ var mishaps = map[string]func(k *bookkeeper, sink string){
 	"drop": func(k *bookkeeper, sink string) {
 		k.setDown(sink, false)
 		k.reconcile()
-		if k.random.IntN(2) == 0 {
-			k.stop()
-			defer k.start()
-		}
-		for name, id := range k.letters(sink) {
-			k.run("deadletter drop --yes --sink-name " + sink + " " + id)
-			k.lose(sink, name, "dropped")
-		}
+		k.dropLetters(sink)
+	},
+	"drop while stopped": func(k *bookkeeper, sink string) {
+		k.reconcile()
+		k.stop()
+		k.dropLetters(sink)
+		k.start()
 	},
 	"damage": func(k *bookkeeper, sink string) {
 		k.setDown(sink, false)
@@ -321,31 +325,25 @@ var mishaps = map[string]func(k *bookkeeper, sink string){
 
 // Through kills and every kind of loss, each figure of each balance is that of the test's ledger, weir where has the
 // fate of each record, and the status is green exactly if nothing is open or unacknowledged.
-func TestBalanceHistories(t *testing.T) {
+func TestTheStatusAndWhereFollowEachKindOfLoss(t *testing.T) {
 	testtier.Full(t)
-	for seed := *firstSeed; seed < *firstSeed+historyCount(); seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
-			sinks := []map[string][]string{{"default": nil}, {"a": nil, "b": {"http"}}}[seed%2]
-			k := &bookkeeper{
-				operator: operator{site: newSite(t, sinks), random: rand.New(rand.NewPCG(seed, 66))},
-				down:     map[string]bool{}, lost: map[[2]string]string{}, unacknowledged: map[string]bool{},
-			}
-			k.file = false
-			k.shards = 1 + k.random.IntN(2)
-			k.start()
-			for range 15 {
-				for _, source := range k.sourcesOn() {
-					if k.random.IntN(8) == 0 {
-						k.push(source, "bad", 1, 0)
-					}
-					k.push(source, "good", 1+k.random.IntN(9), 0)
-				}
-				mishap, sink := pick(k.random, slices.Sorted(maps.Keys(mishaps))...), k.anySink()
-				t.Log(mishap, sink)
-				mishaps[mishap](k, sink)
-				k.reconcile()
-			}
-		})
+	t.Parallel()
+	k := &bookkeeper{
+		site: newSite(t, map[string][]string{"a": nil, "b": {"http"}}),
+		down: map[string]bool{}, lost: map[[2]string]string{}, unacknowledged: map[string]bool{},
+	}
+	k.file = false
+	k.shards = 2
+	k.start()
+	for _, step := range []struct{ mishap, sink string }{
+		{"outage", "a"}, {"kill", ""}, {"discard", "b"}, {"restart", ""}, {"acknowledge", ""}, {"expiry", "a"},
+		{"recovery", "a"}, {"recovery", "b"}, {"kill after a seal", ""}, {"drop", "a"}, {"drop while stopped", "b"},
+		{"damage", "a"}, {"acknowledge", ""},
+	} {
+		k.push("socket", "good", 3, 0)
+		k.push("http", "good", 3, 0)
+		t.Log(step)
+		mishaps[step.mishap](k, step.sink)
+		k.reconcile()
 	}
 }

@@ -94,7 +94,7 @@ func (set *sinkSet) drainOptions(cfg config.Config, s *config.Sink, v *delivery)
 	if o.Linger == 0 {
 		o.Linger = -1 // no linger; to the drain, zero means the default
 	}
-	o.SpillBusyKeys = spillBusyKeys
+	o.SpillBusyKeys = true
 	o.RoomToSpill = func(kind deadletter.Kind) (int64, string) { return set.roomToSpill(v, kind) }
 	o.NearLimit = func() string { return set.nearLimit(v) }
 	o.FirstStored = set.storage.records.FirstStored()
