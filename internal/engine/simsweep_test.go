@@ -131,25 +131,30 @@ type failure struct {
 	thenCut bool
 }
 
-func failures() []failure {
+func TestTheEngineSurvivesAPowerCutAtEveryOperation(t *testing.T) {
 	crash := vfstest.Fault{Kinds: vfstest.Mutating, Crash: true}
-	const growing = vfstest.Create | vfstest.Mkdir | vfstest.WriteAt | vfstest.Preallocate
+	failedSync := vfstest.Fault{Kinds: vfstest.SyncData | vfstest.SyncDir, Err: syscall.EIO, Drop: true}
 	all := []failure{
-		{name: "power cut", fault: crash, keep: vfstest.KeepNone},
-		{name: "error", fault: vfstest.Fault{Err: syscall.EIO}},
-		{
-			name: "failed sync and power cut", keep: vfstest.KeepNone, thenCut: true,
-			fault: vfstest.Fault{Kinds: vfstest.SyncData | vfstest.SyncDir, Err: syscall.EIO, Drop: true},
-		},
-		{name: "torn power cut", fault: crash, keep: vfstest.KeepSome},
-		{name: "full disk", fault: vfstest.Fault{Kinds: growing, Err: syscall.ENOSPC, Sticky: true}},
+		{name: "nothing unsynced stays", fault: crash, keep: vfstest.KeepNone},
+		{name: "after a failed sync", fault: failedSync, keep: vfstest.KeepNone, thenCut: true},
+		{name: "torn", fault: crash, keep: vfstest.KeepSome},
 	}
-	return testtier.Size(all[:3], all)
+	sweep(t, testtier.Size(all[:2], all))
 }
 
-func TestEveryDiskOperationOfTheEngineMayFail(t *testing.T) {
+func TestTheEngineSurvivesAnErrorAtEveryOperation(t *testing.T) {
+	testtier.Extended(t)
+	const growing = vfstest.Create | vfstest.Mkdir | vfstest.WriteAt | vfstest.Preallocate
+	all := []failure{
+		{name: "once", fault: vfstest.Fault{Err: syscall.EIO}},
+		{name: "full disk", fault: vfstest.Fault{Kinds: growing, Err: syscall.ENOSPC, Sticky: true}},
+	}
+	sweep(t, testtier.Size(all[:1], all))
+}
+
+func sweep(t *testing.T, failures []failure) {
 	for _, p := range phases() {
-		for _, f := range failures() {
+		for _, f := range failures {
 			t.Run(p.name+"/"+f.name, func(t *testing.T) {
 				f.fault.At = 1
 				for p.runWith(t, f) {
