@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/spool"
 )
 
@@ -145,6 +146,7 @@ func TestCallsThatNeverReturnAreBounded(t *testing.T) {
 }
 
 func TestSlowAndFailingCallsDoNotDelayOthers(t *testing.T) {
+	testtier.Extended(t)
 	const ms, s = time.Millisecond, time.Second
 	ownDeadline := func(context.Context, *testing.T) error { return context.DeadlineExceeded }
 	timesOut := func(ctx context.Context, _ *testing.T) error { return timeOut(ctx) }
@@ -187,6 +189,10 @@ func TestSlowAndFailingCallsDoNotDelayOthers(t *testing.T) {
 				}
 				t.Logf("%s, key %q: %v", c.name, key, time.Since(began))
 				wantStats(t, q, spool.Stats{Delivered: int64(good), Waiting: int64(c.records - good)})
+				if c.name == "hung" {
+					time.Sleep(62 * s)
+					log.Want(t, "has not returned within")
+				}
 				if strings.Contains(log.String(), "stalled") {
 					t.Errorf("%s: the log output is %s", c.name, log)
 				}
@@ -221,6 +227,7 @@ func TestRecordsThatKeepTimingOutDoNotDelayNewOnes(t *testing.T) {
 }
 
 func TestAnOverloadedServerGetsFewerCalls(t *testing.T) {
+	testtier.Extended(t)
 	inBubble(t, func(t *testing.T, dir string) {
 		var mu sync.Mutex
 		var busyUntil time.Time // of its one worker, which also serves callers that have left

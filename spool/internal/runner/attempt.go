@@ -26,6 +26,7 @@ type attempt struct {
 	drain    monitor
 	outcomes []sinks.Outcome // guarded by Runner.mu
 	next     int             // the first record without an outcome; guarded by Runner.mu
+	last     *call           // that it has made; guarded by Runner.mu
 	over     chan struct{}   // closed, with Runner.mu held, once the outcomes are final
 }
 
@@ -57,10 +58,12 @@ func (r *Runner) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 // work takes the records of an attempt in order, until the attempt is over.
 func (r *Runner) work(a *attempt) {
 	defer r.finish(a) // the function may end this goroutine
+	var d deadline
+	defer d.release()
 	for {
 		switch p := r.advance(a); p.action {
 		case start:
-			r.run(p.call)
+			r.run(p.call, &d)
 		case join:
 			select {
 			case <-p.call.ended:
@@ -82,7 +85,7 @@ func (r *Runner) advance(a *attempt) plan {
 	case p.action == start && isClosed(r.stopping):
 		return plan{action: collect}
 	case p.action == start:
-		p.call = newCall(a, a.batch.Records[a.next], p.alone)
+		p.call = a.nextCall(p.alone)
 	case p.action == join && p.call.ended == nil:
 		p.call.ended = make(chan struct{})
 	}
@@ -110,6 +113,7 @@ func (r *Runner) collectAllLocked(a *attempt) plan {
 func (r *Runner) finish(a *attempt) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.watchLocked(a.last)
 	switch p := r.collectAllLocked(a); p.action {
 	case collect:
 		return

@@ -1,8 +1,6 @@
 package runner
 
 import (
-	"bytes"
-	"context"
 	"time"
 
 	"github.com/weir-agent/weir/sinks"
@@ -23,6 +21,7 @@ type call struct {
 	records [1]record.Record
 	attempt *attempt // that began it
 	job     *job
+	ownJob  job // spares an allocation, if the record has no job yet
 	slot    slot
 
 	started      time.Time
@@ -40,26 +39,30 @@ func (r *Runner) lateAfter() time.Duration {
 
 func (r *Runner) hungAfter() time.Duration { return hungTimeouts * r.options.Timeout }
 
-// newCall copies the record, which the call may need for longer than its attempt has it.
-func newCall(a *attempt, rec record.Record, alone bool) *call {
-	rec.Payload = bytes.Clone(rec.Payload)
-	return &call{records: [1]record.Record{rec}, attempt: a, slot: slot{alone: alone}}
+// nextCall returns the call for the attempt's next record. The payload may outlast the attempt, because the drain never
+// reuses its memory.
+func (a *attempt) nextCall(alone bool) *call {
+	isReusable := a.last != nil && a.last.watchdog == nil && a.last.ended == nil
+	if !isReusable {
+		a.last = new(call)
+	}
+	*a.last = call{records: [1]record.Record{a.batch.Records[a.next]}, attempt: a, slot: slot{alone: alone}}
+	return a.last
 }
 
 // run waits for a slot, and calls the function unless that has become needless.
-func (r *Runner) run(c *call) {
+func (r *Runner) run(c *call, d *deadline) {
 	if !r.slots.acquire(&c.slot, c.attempt.over) {
 		return
 	}
 	defer r.slots.advance(&c.slot, released)
-	if !r.begin(c) {
+	d.renew(r.ctx, r.options.Timeout)
+	if !r.begin(c, d.from) {
 		return
 	}
-	ctx, cancel := context.WithDeadline(r.ctx, c.started.Add(r.options.Timeout))
-	defer cancel()
 	result := sinks.Outcome{Verdict: sinks.Retry, Reason: "the function ended its goroutine"}
 	defer func() { r.end(c, result) }()
-	result = r.function.Deliver(ctx, sinks.Batch{Records: c.records[:], Monitor: c.attempt.drain})[0]
+	result = r.function.Deliver(d.ctx, sinks.Batch{Records: c.records[:], Monitor: c.attempt.drain})[0]
 
 	// A deadline of the function's own is an error like any other.
 	result.TimedOut = result.Verdict == sinks.Retry && time.Since(c.started) >= r.options.Timeout
@@ -69,7 +72,7 @@ func (r *Runner) run(c *call) {
 	}
 }
 
-func (r *Runner) begin(c *call) bool {
+func (r *Runner) begin(c *call, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := c.id()
@@ -78,7 +81,7 @@ func (r *Runner) begin(c *call) bool {
 	}
 	c.job = r.jobs[id]
 	if c.job == nil {
-		c.job = new(job)
+		c.job = &c.ownJob
 		r.jobs[id] = c.job
 	}
 	c.job.current = c
@@ -87,10 +90,12 @@ func (r *Runner) begin(c *call) bool {
 	if needsNote(&c.records[0]) {
 		r.journal.put(id, note{state: running, deaths: r.journal.notes[id].deaths})
 	}
-	c.started = time.Now()
+	c.started = now
 	// The doubling keeps one record that always hangs from using up abandonedPerSlot.
 	c.abandonAfter = abandonTimeouts * r.options.Timeout << c.job.abandoned
-	c.watchdog = time.AfterFunc(r.lateAfter(), func() { r.becameLate(c) })
+	if len(c.attempt.outcomes) == 1 { // any other attempt ends soon, and only then is its call worth a timer
+		r.watchLocked(c)
+	}
 	return true
 }
 
@@ -122,7 +127,9 @@ func (r *Runner) end(c *call, result sinks.Outcome) {
 		r.journal.remove(id)
 	}
 
-	c.watchdog.Stop()
+	if c.watchdog != nil {
+		c.watchdog.Stop()
+	}
 	if c.ended != nil {
 		close(c.ended)
 	}
@@ -131,7 +138,16 @@ func (r *Runner) end(c *call, result sinks.Outcome) {
 	r.noteIdleLocked()
 }
 
-func (r *Runner) isWatchedLocked(c *call) bool { return c.job.current == c && !isClosed(r.stopped) }
+// watchLocked starts the watchdog of c, if that is a running call without one.
+func (r *Runner) watchLocked(c *call) {
+	if c != nil && c.watchdog == nil && r.isWatchedLocked(c) {
+		c.watchdog = time.AfterFunc(r.lateAfter()-time.Since(c.started), func() { r.becameLate(c) })
+	}
+}
+
+func (r *Runner) isWatchedLocked(c *call) bool {
+	return c.job != nil && c.job.current == c && !isClosed(r.stopped)
+}
 
 func (r *Runner) becameLate(c *call) {
 	hasKey := c.attempt.drain.HasKey(c.attempt.batch.Shard, &c.records[0])
