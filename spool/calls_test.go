@@ -9,7 +9,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/testtier"
@@ -135,6 +137,7 @@ func TestCallsThatNeverReturnAreBounded(t *testing.T) {
 		q, _ := open(t, dir, &to.receiver, spool.Options{Concurrency: 2, Timeout: time.Second})
 		push(t, q, numbered(20)...)
 		time.Sleep(5 * time.Minute)
+		synctest.Wait()
 		wantStats(t, q, spool.Stats{Waiting: 20})
 		must(t, q.Close())
 		to.mu.Lock()
@@ -188,6 +191,7 @@ func TestSlowAndFailingCallsDoNotDelayOthers(t *testing.T) {
 					time.Sleep(c.within / 200)
 				}
 				t.Logf("%s, key %q: %v", c.name, key, time.Since(began))
+				synctest.Wait()
 				wantStats(t, q, spool.Stats{Delivered: int64(good), Waiting: int64(c.records - good)})
 				if c.name == "hung" {
 					time.Sleep(62 * s)
@@ -216,14 +220,41 @@ func TestRecordsThatKeepTimingOutDoNotDelayNewOnes(t *testing.T) {
 			q, _ := open(t, dir, &to.receiver, spool.Options{OrderKey: key})
 			all := numbered(20)
 			push(t, q, all[:3]...)
-			time.Sleep(5 * time.Minute)
+			time.Sleep(150 * time.Second)
 			for i, text := range all[3:] {
 				push(t, q, text)
 				time.Sleep(13 * time.Second)
+				synctest.Wait()
 				wantStats(t, q, spool.Stats{Delivered: int64(i + 1), Waiting: 3})
 			}
 		})
 	}
+}
+
+func TestASlowProbeDelaysNoOtherRecordAndIsNotRepeated(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		var probed atomic.Bool
+		to := scripted(func(ctx context.Context, n, _ int) error {
+			if n == 0 && !probed.Load() {
+				return down(ctx, "")
+			}
+			if !probed.Swap(true) {
+				time.Sleep(50 * time.Second)
+			}
+			return nil
+		})
+		q, _ := open(t, dir, &to.receiver, spool.Options{})
+		all := numbered(5)
+		push(t, q, all[0])
+		time.Sleep(time.Second)
+		push(t, q, all[1:]...)
+		time.Sleep(40 * time.Second)
+		synctest.Wait()
+		wantStats(t, q, spool.Stats{Delivered: 4, Waiting: 1})
+		wait(t, q)
+		must(t, q.Close())
+		to.wantOnce(t, all)
+	})
 }
 
 func TestAnOverloadedServerGetsFewerCalls(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/spool"
 )
 
@@ -24,6 +25,7 @@ func kill(t *testing.T, q *spool.Queue, dir string) string {
 }
 
 func TestARecordThatKillsTheProcessIsIsolated(t *testing.T) {
+	testtier.Extended(t)
 	// Record 3 is the killer, and has the same key as 10 and 17.
 	for key, waiting := range map[string]int64{"": 1, "{.key}": 3} {
 		inBubble(t, func(t *testing.T, dir string) {
@@ -52,6 +54,7 @@ func TestARecordThatKillsTheProcessIsIsolated(t *testing.T) {
 					t.Errorf("after %d deaths, it was one of %d calls after %v", deaths, running, took)
 				}
 				if delay > 0 {
+					synctest.Wait()
 					wantStats(t, q, spool.Stats{Delivered: 20 - waiting, Waiting: waiting})
 				}
 				if strings.Contains(log.String(), "keeps ending") != (delay > 0) {
