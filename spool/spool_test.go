@@ -31,7 +31,7 @@ func TestGracefulStopsRepeatNothing(t *testing.T) {
 			t.Run(fmt.Sprint(name, each), func(t *testing.T) {
 				inBubble(t, func(t *testing.T, dir string) {
 					to := &receiver{answer: taking(each)}
-					all := numbered(testtier.Size(300, 1000))
+					all := numbered(max(testtier.Size(300, 1000), 12*o.Concurrency))
 					q, _ := open(t, dir, to, o)
 					push(t, q, all...)
 					for range 3 {
