@@ -5,7 +5,6 @@ package vfs
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"math"
 	"math/bits"
@@ -252,11 +251,10 @@ func (d *Dir) Lock(name string) (Lock, error) {
 
 // dirLock is a lock on a file or on the directory itself. It is not safe for concurrent use.
 type dirLock struct {
-	dir  *Dir
-	name string
-	file *os.File
-	// lease is file if a server can take the lock away, and otherwise nil.
-	lease io.ReaderAt
+	dir   *Dir
+	name  string
+	file  *os.File
+	lease *lease // nil unless a server can take the lock away
 }
 
 func (l *dirLock) take() (err error) {
@@ -275,7 +273,7 @@ func (l *dirLock) take() (err error) {
 	l.file = f
 	l.lease = nil
 	if l.name != "." && watchLease(f) {
-		l.lease = f
+		l.lease = newLease(f)
 	}
 	return nil
 }
@@ -296,7 +294,7 @@ func (l *dirLock) Check() error {
 	case err != nil && !isStale:
 	case current != nil && os.SameFile(current, held):
 		if l.lease != nil {
-			err = checkLease(l.lease)
+			err = l.checkLease()
 		}
 		if err == nil {
 			return nil
