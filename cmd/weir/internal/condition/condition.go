@@ -221,6 +221,9 @@ func (j *judge) answer(question trait, text, more string) admin.Answer {
 		return admin.Answer{Level: admin.Good, Text: text, More: more}
 	}
 	c := &j.found[i]
+	if c.Name == "disk_hangs" && c.Headline { // the first answer has the details
+		return admin.Answer{Level: c.Level, Text: "Delivery waits for the disk too."}
+	}
 	c.Headline = true
 	if question != accepted || !Refuses(*c) || has(*c, stall) {
 		return admin.Answer{Level: c.Level, Text: c.Fact, More: c.Remedy}
