@@ -45,6 +45,9 @@ func waiting(records int64) string { return recordsAre(records) + " waiting" }
 
 // progress finds what keeps the sink's records from being delivered.
 func (s sinkJudge) progress() {
+	if s.lastInterruption().To.Equal(s.Now) {
+		s.state.Balance.ClearSeconds = 0 // nobody knows when a stall will end
+	}
 	s.addWaitToForecast()
 	b := s.state.Balance
 	hung := 0

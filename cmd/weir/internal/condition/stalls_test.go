@@ -103,3 +103,14 @@ func TestAWaitNamesItsCauseAtEveryAge(t *testing.T) {
 		}
 	}
 }
+
+func TestAStalledDrainHasNoForecast(t *testing.T) {
+	s := newScene()
+	s.wait(time.Minute)
+	s.sink.Balance.ClearSeconds = 28
+	s.stall(stages.Drain, "default", time.Minute, 0)
+	s.judged()
+	if got := s.sink.Balance.ClearSeconds; got != 0 {
+		t.Errorf("the forecast is %v s", got)
+	}
+}
