@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -64,7 +65,7 @@ func (h *housekeeper) run() {
 func (h *housekeeper) runOnce() time.Duration {
 	h.log.checkFolder()
 	h.faults.Notify()
-	wait := earlier(h.commit.syncBuffered(), maxCheckPause)
+	wait := earlier(h.commit.syncBuffered(), beat.Delay(maxCheckPause-beat.Interval))
 	if pause := h.log.opts.RetryInterval - time.Since(h.lastFailure); pause > 0 {
 		return earlier(wait, pause)
 	}

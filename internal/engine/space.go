@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"math"
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/beat"
@@ -30,6 +31,9 @@ func (e *Engine) applyLimitsLocked() {
 // full disk, the WAL would otherwise refuse records however much space becomes free.
 func (e *Engine) followFreedSpace(ctx context.Context) {
 	for most := int64(0); beat.Sleep(ctx, beat.Delay(0)); {
+		if !e.limitCanRise() { // spares an idle process the system calls
+			continue
+		}
 		free, _, err := e.data.Space()
 		if available := free + e.WAL.UsedBytes(); err == nil && available > most {
 			most = available
@@ -38,6 +42,13 @@ func (e *Engine) followFreedSpace(ctx context.Context) {
 			e.limiting.Unlock()
 		}
 	}
+}
+
+func (e *Engine) limitCanRise() bool {
+	e.limiting.Lock()
+	defer e.limiting.Unlock()
+	isDefault := e.maxBytes == 0
+	return isDefault && e.WAL.MaxBytes() < budget.DefaultMaxBytes(math.MaxInt64)
 }
 
 // RoomOnDisk returns how many more bytes of Blocked or Spilled records the file system has room for.

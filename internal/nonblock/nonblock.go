@@ -19,6 +19,13 @@ type Value[T any] struct {
 	overdue int // reads that their callers have given up
 }
 
+// Last returns the result of the last read that has ended.
+func (v *Value[T]) Last() T {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.last
+}
+
 // Get returns the result of read. If that takes too long, or an earlier read still hangs, it returns the last result
 // and false instead.
 func (v *Value[T]) Get(read func() T) (result T, isCurrent bool) {

@@ -90,8 +90,16 @@ const watchInterval = beat.Interval
 // watch keeps the log and the trends up to date until ctx is done.
 func (rp *reporter) watch(ctx context.Context) {
 	logged := 0
+	var st admin.Status
 	for beat.Sleep(ctx, beat.Delay(0)) {
-		hints := rp.Status(true).Hints // none ends before a restart
+		// Asking the disk would be most of an idle daemon's work. Each sample of the history still does.
+		isIdle := st.Level == admin.Good && st.BacklogRecords == 0 && !rp.storage.wab.LowSpace()
+		if isIdle {
+			st = rp.statusWithoutIO()
+		} else {
+			st = rp.Status(true)
+		}
+		hints := st.Hints // none ends before a restart
 		for ; logged < len(hints); logged++ {
 			rp.unlimited.Warn("a setting may not work as intended", "hint", hints[logged])
 		}

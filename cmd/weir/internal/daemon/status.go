@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/beat"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/internal/nonblock"
@@ -48,6 +49,15 @@ type reporter struct {
 // Status collects the current state of all components. Endpoint responses are included only for the
 // owner.
 func (rp *reporter) Status(owner bool) admin.Status {
+	return rp.status(owner, func() (diskFacts, bool) { return rp.disk.Get(rp.readDisk) })
+}
+
+// statusWithoutIO is like Status with what is already known of the disk.
+func (rp *reporter) statusWithoutIO() admin.Status {
+	return rp.status(true, func() (diskFacts, bool) { return rp.disk.Last(), true })
+}
+
+func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurrent bool)) admin.Status {
 	cfg := rp.settings.config()
 	st := admin.Status{
 		Version: rp.version, Started: rp.sinks.started, Socket: cfg.Socket.Path, DataDir: cfg.WAB.Dir,
@@ -69,7 +79,7 @@ func (rp *reporter) Status(owner bool) admin.Status {
 	for _, s := range rp.storage.wab.Shards() {
 		logs = append(logs, s.Stats())
 	}
-	disk, isCurrent := rp.disk.Get(rp.readDisk)
+	disk, isCurrent := askDisk()
 	st.Stale = !isCurrent
 	st.FreeBytes = disk.free
 	st.DiskBytes = disk.total
@@ -339,8 +349,6 @@ func (rp *reporter) deliveryTimes() [][]metrics.DeliveryTimes {
 
 // sample records the history until ctx is done.
 func (rp *reporter) sample(ctx context.Context) {
-	tick := time.NewTicker(history.Step)
-	defer tick.Stop()
 	failed := false
 	for now := time.Now(); ; {
 		st := rp.Status(true)
@@ -349,8 +357,10 @@ func (rp *reporter) sample(ctx context.Context) {
 			rp.log.Warn("cannot write the chart history", "error", err)
 		}
 		failed = err != nil
+		next := beat.After(now.Add(history.Step - beat.Interval/2)) // the nearest beat, which saves a wake-up
 		select {
-		case now = <-tick.C:
+		case <-time.After(time.Until(next)):
+			now = time.Now()
 		case <-ctx.Done():
 			return
 		}
