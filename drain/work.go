@@ -38,10 +38,10 @@ func (d *Drain) workOnLetters() stages.Work {
 		return stages.Work{}
 	}
 	work := d.workOf(&d.retryWorker)
-	sleeps, hasTimer := d.retryWorker.Activity.Sleeps()
+	sleeps, willWake := d.retryWorker.Activity.Sleeps()
 	// A letter that has failed waits for its turn or for an operator, and so do the later ones of its key.
 	hasFailures := store.Of(deadletter.Failed, deadletter.Dead).Letters > 0
-	nothingIsDue := sleeps && (hasTimer || hasFailures)
+	nothingIsDue := sleeps && (willWake || hasFailures)
 	work.Explained = work.Explained || nothingIsDue
 	return work
 }

@@ -2,7 +2,6 @@ package send
 
 import (
 	"sync"
-	"time"
 
 	"github.com/weir-agent/weir/internal/stages"
 )
@@ -15,16 +14,16 @@ type Activity struct {
 	Reads stages.Counter
 	jobs  stages.Counter
 
-	mu     sync.Mutex
-	asleep bool
-	wakeAt time.Time // zero if only an event ends the sleep
+	mu       sync.Mutex
+	asleep   bool
+	willWake bool
 }
 
-func (a *Activity) sleep(until time.Time) {
+func (a *Activity) sleep(next Next) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.asleep = true
-	a.wakeAt = until
+	a.willWake = !next.At.IsZero() || next.Busy
 }
 
 func (a *Activity) wake() {
@@ -33,10 +32,10 @@ func (a *Activity) wake() {
 	a.asleep = false
 }
 
-// Sleeps reports whether the loop runs, and is neither in a step nor waiting for a job. hasTimer is set if it will
-// wake by itself.
-func (a *Activity) Sleeps() (sleeps, hasTimer bool) {
+// Sleeps reports whether the loop runs, and is neither in a step nor waiting for a job. willWake is set if it waits
+// for a certain time, or for a call that it has adopted.
+func (a *Activity) Sleeps() (sleeps, willWake bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.asleep && !a.jobs.Work().Waiting, !a.wakeAt.IsZero()
+	return a.asleep && !a.jobs.Work().Waiting, a.willWake
 }

@@ -39,7 +39,7 @@ func (l *Loop) Run(task Task) {
 		if l.continueStop(next.Busy, now) || next.Done {
 			return
 		}
-		l.worker.Activity.sleep(next.At)
+		l.worker.Activity.sleep(next)
 		event := l.await(next)
 		l.worker.Turn.Wait()
 		l.worker.Activity.wake()
