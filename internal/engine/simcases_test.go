@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 func withLockedSpill(w *world) {
@@ -148,6 +149,30 @@ func TestTheDefaultLimitFollowsFreedSpace(t *testing.T) {
 		time.Sleep(time.Minute)
 		if limit := w.engine.WAL.MaxBytes(); limit != free {
 			w.t.Errorf("a configured limit has become %d", limit)
+		}
+	})
+}
+
+// A sink that gains a source sends again what it had finished ahead, and must not count those records twice.
+func TestGainingASourceWithoutTheKeyCountsNoRecordTwice(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.addKey()
+		first, second := w.orderedEndpoint(), w.orderedEndpoint()
+		first.sources = record.SetOf(0)
+		w.configure(first, second)
+		withBusyKey(w)
+		w.must(w.push(w.newEvents(0, 2, 4)))
+		time.Sleep(500 * time.Millisecond)
+		w.must(w.stop())
+		w.addKey()
+		w.lacksKeys = true
+		first.sources = record.SourceSet{}
+		w.configure(first, second)
+		w.must(w.start())
+		w.restoreKeys()
+		w.awaitIdle()
+		if b := w.balanceOf(w.engine.Deliveries[0]); b.Stored > int64(len(w.events)) || b.Unknown > 0 || !b.AtLeast {
+			w.t.Errorf("the balance is %+v", b)
 		}
 	})
 }

@@ -264,6 +264,7 @@ func (w *world) push(events []*event) (failed error) {
 // configure sets the sinks of the next start. The engine is stopped.
 func (w *world) configure(endpoints ...*endpoint) {
 	w.period.hadChange = w.endpoints != nil
+	w.period.changedWithoutKeys = w.period.changedWithoutKeys || w.lacksKeys
 	w.endpoints = endpoints
 	for _, p := range endpoints {
 		for source := range record.Source(sourceCount) {

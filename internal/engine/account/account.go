@@ -162,12 +162,18 @@ func (s *Shard) reroute() {
 	backlog, _ := s.backlogLocked()
 	again := backlog.Without(backlog.Without(former.Finished))
 	former.Finished = nil
+	unread := again.Count()
 	n, err := s.scan(context.Background(), again, func(source record.Source, pos wab.Position) bool {
+		unread--
 		_, givenUp := t.SpanAt(pos)
 		return former.Needs(source, pos) && s.takes(source, pos) && !givenUp
 	})
 	if err != nil {
+		unread = again.Count()
+	}
+	if unread > 0 { // as without their key. Counting too few is better than reporting records as unknown.
 		t.Gaps++
+		n += unread
 	}
 	t.Total[tally.Passed] -= min(n, t.Total[tally.Passed])
 }

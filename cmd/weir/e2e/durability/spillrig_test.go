@@ -84,11 +84,6 @@ func (r *spillRig) stop() {
 	}
 }
 
-func (r *spillRig) kill() {
-	r.Kill()
-	r.setStopping(true)
-}
-
 // try runs a command, and returns its output and exit status.
 func (r *spillRig) try(line string) (string, int) {
 	cmd := r.Command(strings.Fields(line)...)

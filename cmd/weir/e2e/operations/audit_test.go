@@ -336,9 +336,19 @@ func TestTheStatusAndWhereFollowEachKindOfLoss(t *testing.T) {
 	k.shards = 2
 	k.start()
 	for _, step := range []struct{ mishap, sink string }{
-		{"outage", "a"}, {"kill", ""}, {"discard", "b"}, {"restart", ""}, {"acknowledge", ""}, {"expiry", "a"},
-		{"recovery", "a"}, {"recovery", "b"}, {"kill after a seal", ""}, {"drop", "a"}, {"drop while stopped", "b"},
-		{"damage", "a"}, {"acknowledge", ""},
+		{"outage", "a"},
+		{"kill", ""},
+		{"discard", "b"},
+		{"restart", ""},
+		{"acknowledge", ""},
+		{"expiry", "a"},
+		{"recovery", "a"},
+		{"recovery", "b"},
+		{"kill after a seal", ""},
+		{"drop", "a"},
+		{"drop while stopped", "b"},
+		{"damage", "a"},
+		{"acknowledge", ""},
 	} {
 		k.push("socket", "good", 3, 0)
 		k.push("http", "good", 3, 0)
