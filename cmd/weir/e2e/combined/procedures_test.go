@@ -175,7 +175,7 @@ func (h *history) rescue(*destination, int) {
 	for _, d := range h.model.sinks() {
 		d.repair()
 		d.allowRepeats()
-		status, output := h.try("replay --since all --include-undelivered --sink " + d.name)
+		status, output := h.try("replay --since all --include-undelivered --strict --sink " + d.name)
 		h.checkReplayStatus(rescueSucceeds, d, status, output)
 		isComplete = isComplete && status == 0
 		h.suspendBalance(d)
