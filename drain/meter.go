@@ -158,7 +158,7 @@ func (m *meter) InvalidOutcomes() { m.update(func(st *ShardStats) { st.BadOutcom
 // CallEnded tells the operator what went wrong in a call.
 func (m *meter) CallEnded(v send.Result) {
 	if v.Worst.Verdict != sinks.Invalid {
-		m.recordError(v.Worst.Verdict.String()+": "+v.Worst.Reason, cause(v.Worst), v.Ended)
+		m.recordError(v.Worst.Verdict.String()+": "+v.Worst.Reason, cause(v.Worst), v.Worst.Status, v.Ended)
 	}
 	if v.Discarded == 0 {
 		if notify := m.observer.Warned; notify != nil && v.Warning != "" {
@@ -188,7 +188,7 @@ func (m *meter) Failed(err error) {
 	if _, isDamage := errors.AsType[*deadletter.CorruptError](err); isDamage {
 		m.losses.damagedStore("error", err)
 	}
-	m.recordError(err.Error(), err.Error(), time.Now())
+	m.recordError(err.Error(), err.Error(), 0, time.Now())
 }
 
 // countExpired counts records that are dropped for their age.
@@ -201,12 +201,13 @@ func (m *meter) countExpired(n int) {
 	m.losses.expired(m.shard, total)
 }
 
-func (m *meter) recordError(text, cause string, now time.Time) {
+func (m *meter) recordError(text, cause string, status int, now time.Time) {
 	m.update(func(st *ShardStats) {
 		st.Failures++
 		st.LastError = text[:min(len(text), maxErrorBytes)]
 		st.LastCause = cause[:min(len(cause), maxErrorBytes)]
 		st.LastErrorAt = now
+		st.LastStatus = status
 	})
 }
 

@@ -81,6 +81,8 @@ type ShardStats struct {
 	// LastCause is LastError without the endpoint's response text, which may quote a record.
 	LastCause   string
 	LastErrorAt time.Time
+	// LastStatus is the sinks.Outcome.Status of that failure, or 0.
+	LastStatus int
 	// NextAttempt is the time of the next scheduled attempt, or zero if there is none.
 	NextAttempt time.Time
 

@@ -62,5 +62,6 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 	s.UnqueuedKeyDelay.Times = s.UnqueuedKeyDelay.Times.Plus(b.UnqueuedKeyDelay.Times)
 	if s.LastError == "" {
 		s.LastError, s.LastCause, s.LastErrorAt = b.LastError, b.LastCause, b.LastErrorAt
+		s.LastStatus = b.LastStatus
 	}
 }

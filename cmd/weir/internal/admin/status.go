@@ -280,6 +280,7 @@ type Drain struct {
 	RequestRecords int        `json:"request_records,omitempty"`
 	InFlight       int        `json:"batches_in_flight"`
 	LastError      string     `json:"last_error,omitempty"`
+	LastStatus     int        `json:"last_status,omitempty"` // the endpoint's code for LastError
 	LastErrorTime  *time.Time `json:"last_error_time,omitempty"`
 	NextAttempt    *time.Time `json:"next_attempt,omitempty"`
 	Delivered      uint64     `json:"delivered_records"`

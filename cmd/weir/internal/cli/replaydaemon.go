@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -137,7 +136,6 @@ func (w *lagWatch) isBehind(s *admin.SinkState, linger time.Duration, now time.T
 
 // isThrottled also reads the last error, because a brief trouble can end between two polls.
 func isThrottled(d *admin.Drain) bool {
-	_, reason, _ := strings.Cut(d.LastError, ": ") // after the verdict
-	askedToWait := strings.HasPrefix(reason, "HTTP 429") || strings.HasPrefix(reason, "HTTP 503")
+	askedToWait := d.LastStatus == http.StatusTooManyRequests || d.LastStatus == http.StatusServiceUnavailable
 	return askedToWait || d.Trouble == string(drain.Throttled)
 }

@@ -13,13 +13,13 @@ func TestAReplayYieldsOnlyToABacklogOrThrottling(t *testing.T) {
 		age    float64 // of the oldest live record, in seconds
 		yields bool
 	}{
-		"rejected":            {admin.Drain{Failed: 1, LastError: "reject: HTTP 400: HTTP 429"}, 0.1, false},
-		"a passing 500":       {admin.Drain{Failed: 1, LastError: "retry: HTTP 500"}, 0.1, false},
+		"rejected":            {admin.Drain{Failed: 1, LastStatus: 400}, 0.1, false},
+		"a passing 500":       {admin.Drain{Failed: 1, LastStatus: 500}, 0.1, false},
 		"a lone bad record":   {admin.Drain{Failed: 1, Trouble: "rejects_all"}, 60, false},
 		"a lone 404":          {admin.Drain{Failed: 1, Trouble: "denied"}, 60, false},
-		"an old 429":          {admin.Drain{LastError: "retry: HTTP 429"}, 0.1, false},
-		"a passing 429":       {admin.Drain{Failed: 1, LastError: "retry: HTTP 429"}, 0.1, true},
-		"a passing 503":       {admin.Drain{Failed: 1, LastError: "retry: HTTP 503: busy"}, 0.1, true},
+		"an old 429":          {admin.Drain{LastStatus: 429}, 0.1, false},
+		"a passing 429":       {admin.Drain{Failed: 1, LastStatus: 429}, 0.1, true},
+		"a passing 503":       {admin.Drain{Failed: 1, LastStatus: 503}, 0.1, true},
 		"throttled otherwise": {admin.Drain{Failed: 1, Trouble: "throttled"}, 0.1, true},
 		"a backlog":           {admin.Drain{Trouble: "bad_records"}, 60, true},
 	} {

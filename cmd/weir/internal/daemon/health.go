@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -87,7 +88,7 @@ func describeState(s drain.ShardStats, keyed bool) string {
 		}[s.Trouble], "delivery failed") + " and weir is retrying" + next +
 			". The backlog is kept; check the endpoint if this persists"
 	case drain.Held:
-		if strings.HasSuffix(s.LastCause, " 415") {
+		if s.LastStatus == http.StatusUnsupportedMediaType {
 			return contenttype.Unsupported + ", then run: weir reload" + next
 		}
 		if strings.Contains(s.LastError, "sink.kafka.compression") {

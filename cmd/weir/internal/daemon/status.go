@@ -278,7 +278,7 @@ func shardStatus(w wab.Stats) admin.Shard {
 
 func drainStatus(dr drain.ShardStats, keyed bool) admin.Drain {
 	out := admin.Drain{
-		State: dr.State.String(), InFlight: dr.InFlight, LastError: dr.LastError,
+		State: dr.State.String(), InFlight: dr.InFlight, LastError: dr.LastError, LastStatus: dr.LastStatus,
 		LastErrorTime: timeOrNil(dr.LastErrorAt), NextAttempt: timeOrNil(dr.NextAttempt),
 		Delivered: dr.Delivered, Retried: dr.Retried, DeadLettered: dr.DeadLettered, Expired: dr.Expired,
 		Skipped: dr.Skipped, Discarded: dr.Discarded, Parked: dr.Parked, Final: dr.Final,
