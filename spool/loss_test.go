@@ -143,6 +143,22 @@ func TestALossInTheQueueIsCountedOnceAndFreesItsKey(t *testing.T) {
 	}
 }
 
+func TestARemovedQueueDirectoryIsCountedAndMadeAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		to := &receiver{answer: func(context.Context, string) error { return sinks.Permanent(errors.New("no")) }}
+		q, _ := open(t, dir, to, spool.Options{})
+		push(t, q, "first")
+		time.Sleep(time.Minute)
+		must(t, os.RemoveAll(filepath.Join(dir, "deadletter")))
+		push(t, q, "second")
+		time.Sleep(time.Minute)
+		wantStats(t, q, spool.Stats{Dead: 1, Lost: 1})
+		must(t, q.Close())
+		q, _ = open(t, dir, to, spool.Options{})
+		wantStats(t, q, spool.Stats{Dead: 1, Lost: 1})
+	})
+}
+
 func TestDamageToAParkedRecordIsLoggedAtOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, dir string) {
 		to := &receiver{answer: func(ctx context.Context, payload string) error {

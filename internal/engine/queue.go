@@ -89,7 +89,6 @@ type subdir struct {
 func (s subdir) Thresholds() *threshold.Set { return s.limits }
 
 func (s subdir) of(name string) string                    { return path.Join(s.dir, name) }
-func (s subdir) Create(name string) (vfs.File, error)     { return s.FS.Create(s.of(name)) }
 func (s subdir) Open(name string) (vfs.File, error)       { return s.FS.Open(s.of(name)) }
 func (s subdir) OpenRead(name string) (vfs.File, error)   { return s.FS.OpenRead(s.of(name)) }
 func (s subdir) Mkdir(name string) error                  { return s.FS.Mkdir(s.of(name)) }
@@ -98,3 +97,17 @@ func (s subdir) Remove(name string) error                 { return s.FS.Remove(s
 func (s subdir) ReadDir(name string) ([]vfs.Entry, error) { return s.FS.ReadDir(s.of(name)) }
 func (s subdir) SyncDir(name string) error                { return s.FS.SyncDir(s.of(name)) }
 func (s subdir) Lock(name string) (vfs.Lock, error)       { return s.FS.Lock(s.of(name)) }
+
+// Create makes the directory again if it was removed, because a DLQ that can store nothing stops its sink. The lock on
+// the WAL still keeps other engines out.
+func (s subdir) Create(name string) (vfs.File, error) {
+	file, err := s.FS.Create(s.of(name))
+	if !errors.Is(err, fs.ErrNotExist) {
+		return file, err
+	}
+	if err := vfs.MkdirDurable(s.FS, s.dir); err != nil {
+		_ = s.FS.Remove(s.dir) // its name may not be durable, so the next call must begin again
+		return nil, err
+	}
+	return s.FS.Create(s.of(name))
+}
