@@ -58,6 +58,10 @@ func (c *adminClient) request(ctx context.Context, method, path string, body io.
 		if wrapped, ok := errors.AsType[*url.Error](err); ok {
 			err = wrapped.Err // drop the made-up URL, which would confuse the user
 		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			return nil, fmt.Errorf("admin socket %s: %w: a mount may hang, or the daemon is suspended; see its log "+
+				"output, or its page at admin.listen", c.path, err)
+		}
 		return nil, fmt.Errorf("admin socket %s: %w: %w", c.path, err,
 			dialHint(err, "only weir's own user and root may use it"))
 	}

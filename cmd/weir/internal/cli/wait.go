@@ -59,12 +59,25 @@ func (g waitGoal) verdict(rest completion.Rest) completion.Verdict {
 	return rest.Lenient()
 }
 
+// leastScanTime lets a wait with a tiny timeout serve as a check.
+const leastScanTime = 10 * time.Second
+
+// limitScans applies the timeout to a strict wait's scans. Any other wait would succeed without its scan.
+func (g waitGoal) limitScans(ctx context.Context) (context.Context, context.CancelFunc) {
+	if !g.strict || g.timeout <= 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, max(g.timeout, leastScanTime))
+}
+
 // awaitDelivery polls the daemon until it has nothing more to deliver, and returns the line to print.
 func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress *progressLine) (string, error) {
 	timeout := goal.timeout
 	defer progress.show("")
 	begun := time.Now()
-	scanErr := scanFiles(ctx, c)
+	scanning, endScans := goal.limitScans(ctx)
+	defer endScans()
+	scanErr := scanFiles(scanning, c)
 	isSecondScan := false
 	wasIdle := false
 	for nextNotice := firstWaitNotice; ; time.Sleep(pollInterval) {
@@ -81,7 +94,7 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 		if scanErr != nil && looksDone && !isSecondScan {
 			// The source may only have waited for a disk, which has come back since.
 			isSecondScan = true
-			scanErr = scanFiles(ctx, c)
+			scanErr = scanFiles(scanning, c)
 			continue
 		}
 		rest.Unknown = rest.Unknown || scanErr != nil

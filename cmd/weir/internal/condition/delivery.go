@@ -58,6 +58,8 @@ func (s sinkJudge) progress() {
 	switch health := s.health(worst.Trouble == "throttled"); {
 	case s.Hold != "":
 		s.report("delivery_held", admin.Bad, "Delivery"+s.named("to")+" is held; "+waiting(b.Waiting+b.Parked)+".", s.Hold)
+	case s.failsForTheDisk() && !s.state.Paused:
+		hung = 0
 	case causeOf(worst) == crashed:
 		s.outage(health, worst)
 	case s.state.Paused:
@@ -290,8 +292,10 @@ func (j *judge) goodDelivery() string {
 		underWay = underWay || b.Waiting > 0
 		complete = complete && b.Delivered == b.Stored && !s.Losses.Uncounted
 	}
+	hidesUnreadText := files.UnreadablePaths > 0 && files.Remainder() == ""
+	isUnknown := j.st.Stale || j.has("source_stalled") || hidesUnreadText
 	switch {
-	case !underWay && (j.st.Stale || j.has("source_stalled")):
+	case !underWay && isUnknown:
 		return "The backlog is empty."
 	case underWay:
 		return "Records are being delivered."

@@ -62,7 +62,7 @@ func (s sinkJudge) losses() {
 	}
 	if howMany := damaged(lost); howMany != "" {
 		s.report("records_damaged", admin.Bad, who+" "+howMany+" to damaged or missing files.",
-			"Check the disk, and see weir quarantine list")
+			"Check the disk and the log output, and see weir quarantine list")
 	}
 	if n := s.Losses.Unknown; n > 0 {
 		s.report("records_unknown", admin.Bad, who+" cannot account for "+units.Count(n, "record")+".",

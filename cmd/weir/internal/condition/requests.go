@@ -23,6 +23,9 @@ func (s sinkJudge) timeoutHint() string {
 	if last == nil || s.Now.Sub(*last) > 2*s.Timeout+badAfter {
 		return ""
 	}
+	if own := s.lastInterruption(); last.After(own.From) && !last.After(own.To) {
+		return ""
+	}
 	hint := fmt.Sprintf("Requests time out after %s. If the endpoint needs longer, raise %s. ",
 		units.FormatDuration(s.Timeout), s.TimeoutSetting)
 	if s.HasFloor {

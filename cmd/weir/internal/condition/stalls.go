@@ -10,6 +10,7 @@ import (
 )
 
 const (
+	diskHung  = "The disk hung"
 	checkDisk = "Acked records are safe, and weir continues once the disk answers. Check the device or the mount, " +
 		"and the kernel's log"
 	restartWeir = "No error, pause or limit explains this. Send weir SIGQUIT, so that it prints its stacks for a bug " +
@@ -81,7 +82,7 @@ type interruption struct {
 func (s sinkJudge) lastInterruption() interruption {
 	last := interruption{s.Stages.Suspended, "weir was suspended"}
 	for _, stall := range s.Stages.Stalls {
-		next := interruption{stall.Period, "The disk hung"}
+		next := interruption{stall.Period, diskHung}
 		delivers := stall.Kind == stages.Drain || stall.Kind == stages.DLQWorker
 		switch {
 		case delivers && stall.Name == s.state.Name:
@@ -108,6 +109,14 @@ func (s sinkJudge) interruptedSince(t time.Time) time.Duration {
 		return 0
 	}
 	return min(last.To.Sub(t), last.To.Sub(last.From))
+}
+
+// failsForTheDisk reports whether the sink has only begun to fail while the disk hung, as a file on that disk does. It
+// then gets some time to recover.
+func (s sinkJudge) failsForTheDisk() bool {
+	last := s.lastInterruption()
+	beganMeanwhile := s.FirstFailure.After(last.From) && !s.FirstFailure.After(last.To)
+	return last.cause == diskHung && beganMeanwhile && s.Now.Sub(last.To) < lateAfter
 }
 
 // interruptionHint explains a delay that is mostly due to an interruption, or returns "".

@@ -44,6 +44,14 @@ func TestTheEndpointIsBlamedOnlyForItsOwnTime(t *testing.T) {
 			},
 			"disk_hangs cannot_append", "no sync has returned",
 		},
+		"a file sink on that disk times out": {
+			func(s *scene) {
+				s.stall(stages.Disk, "write", age-3*time.Second, 0)
+				s.known.FirstFailure = s.facts.Now.Add(time.Minute - age)
+				s.sink.Shards[0].Drain.Hung = 1
+			},
+			"disk_hangs cannot_append", "no write has returned",
+		},
 		"the disk has just returned": {func(s *scene) { s.stall(stages.Disk, "sync", age, time.Second) }, "", ""},
 		"its backlog takes a while": {
 			func(s *scene) { s.stall(stages.Disk, "sync", age, 30*time.Second) },

@@ -43,7 +43,8 @@ func (sd *shutdown) run(ctx context.Context, err error, canceledAt *time.Time, c
 	} else if countsRest {
 		sd.awaitFiles(begun.Add(timeout / 2)) // a full log never takes the last lines, and closing needs time too
 	}
-	err = errors.Join(err, sd.inputs.sources.StopFiles(exit))
+	halfway := time.Now().Add(time.Until(exit) / 2) // a tailed mount that hangs must leave time to save the cursors
+	err = errors.Join(err, sd.inputs.sources.StopFiles(halfway))
 	chores.stop()
 	limit, cancel := context.WithDeadline(context.WithoutCancel(ctx), exit)
 	defer cancel()
