@@ -118,9 +118,8 @@ func verify(t *testing.T, disk *vfstest.Disk, l *Ledger, powerCut bool, what str
 				disk.Names(), stats)
 		}
 		for _, st := range stats {
-			// Nothing is damaged here, so any reported loss is a false alarm. Dropped pages are the
-			// exception: after a restart the log cannot know that an earlier sync failed.
-			if st.Lost > 0 && !strings.Contains(what, "(drop)") {
+			// Nothing is damaged here, so any reported loss is a false alarm.
+			if st.Lost > 0 {
 				t.Fatalf("%s, opening %d: %d records are counted as lost: %s", what, again, st.Lost,
 					reportTexts(t, disk))
 			}

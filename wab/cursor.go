@@ -88,6 +88,11 @@ func (c *cursorStore) syncedPositionLocked() Position {
 	return Position{}
 }
 
+// provesSynced reports whether an earlier run has noted that it synced all records of f.
+func (c *cursorStore) provesSynced(f *segmentFile) bool {
+	return c.atStart.Synced == Position{Segment: f.number, Index: f.index}
+}
+
 // save persists the cursor if it has changed, or returns ErrClosed.
 func (c *cursorStore) save() error { return c.lockAndWrite(false) }
 

@@ -2,6 +2,7 @@ package wab_test
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -230,6 +231,84 @@ func TestARecordIsCommittedAndCountedOnlyAfterItsSync(t *testing.T) {
 		}
 		if st := s.Stats(); st.Committed.Index != 3 || st.SyncedRecords != 2 {
 			t.Errorf("after the sync, %d records are synced and the commits end at %v", st.SyncedRecords, st.Committed)
+		}
+	})
+}
+
+// killAfterFailedSync returns a disk whose page cache has a nacked record that no sync will write.
+func killAfterFailedSync(t *testing.T) (*vfstest.Disk, *Ledger) {
+	t.Helper()
+	disk, inj, _, l, s := rig(t)
+	mustPush(t, l, s, record.Durable, 100)
+	synctest.Wait()
+	inj.Add(vfstest.Fault{Kinds: vfstest.SyncData, Name: "shard_00/seg_00000001-*", Err: syscall.EIO, Drop: true})
+	if err := l.Push(s, record.Durable, l.Payload(100)); !errors.Is(err, wab.ErrRetired) {
+		t.Fatalf("push: %v", err)
+	}
+	synctest.Wait()
+	return disk.Kill(), l
+}
+
+// crashWhileOpening opens a log, crashes at its kth change of the disk, and reports whether it got that far.
+func crashWhileOpening(disk *vfstest.Disk, k int) (crashed bool) {
+	inj := vfstest.NewInjector(disk)
+	inj.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: k, Crash: true})
+	opts := crashOptions()
+	opts.FS = inj
+	if log, err := wab.Open("", opts); err == nil {
+		synctest.Wait()
+		_ = log.Close() // it fails after the crash
+	}
+	return len(inj.Fired()) > 0
+}
+
+func TestNackedRecordsAreNotCountedAsLostAfterARestartAndAPowerCut(t *testing.T) {
+	for crashed, k := true, 1; crashed; k++ {
+		synctest.Test(t, func(t *testing.T) {
+			disk, l := killAfterFailedSync(t)
+			crashed = crashWhileOpening(disk, k)
+			for name, choice := range images(k) {
+				verify(t, disk.Image(choice), l, true, fmt.Sprintf("operation %d, image %s", k, name))
+			}
+		})
+	}
+}
+
+// A kill can leave a sealed copy whose name is not durable. The original must outlast that state.
+func TestOriginalStaysUntilItsSealedCopyIsDurable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disk *vfstest.Disk
+		var l *Ledger
+		for k := 1; disk == nil || len(files(t, disk, "shard_00", ".wab.sealed")) == 0; k++ {
+			disk, l = killAfterFailedSync(t)
+			if !crashWhileOpening(disk, k) {
+				t.Fatal("the segment was never sealed")
+			}
+			disk = disk.Kill()
+		}
+		for crashed, k := true, 1; crashed; k++ {
+			again := disk.Clone()
+			crashed = crashWhileOpening(again, k)
+			for seed := range uint64(16) { // few images keep the removal but not the rename
+				image := again.Image(vfstest.Choice{Keep: vfstest.KeepSome, Seed: seed})
+				verify(t, image, l, true, fmt.Sprintf("operation %d, seed %d", k, seed))
+			}
+		}
+	})
+}
+
+func TestRecoveredSegmentIsSealedWithoutRoomForACopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, _, _, l, s := rig(t)
+		mustPush(t, l, s, record.Buffered, 100)
+		disk = disk.Kill()
+		inj := vfstest.NewInjector(disk)
+		inj.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/*.sealed.tmp", Err: syscall.ENOSPC})
+		open(t, inj)
+		synctest.Wait()
+		out := reopen(t, disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}), l)
+		if len(inj.Fired()) != 1 || len(out.read) != 1 {
+			t.Errorf("%d copies failed and %d records survive a power cut, want 1 and 1", len(inj.Fired()), len(out.read))
 		}
 	})
 }

@@ -266,6 +266,32 @@ func (h *housekeeper) syncSealed(f *segmentFile, file vfs.File, size int64) erro
 	return h.attestSealed(f, file, size)
 }
 
+// sealUnproved seals a copy of each recovered segment whose end is not proved synced, before the shard
+// starts. A footer says that all records are on the disk, so a nacked record that is only in the page
+// cache would count as lost after a power cut.
+//
+// If the copy fails, as on a full disk, the segment is later sealed in place. That may count too many
+// losses, but it syncs the Buffered records and frees the unused space.
+func (h *housekeeper) sealUnproved() {
+	for _, f := range h.segs {
+		if !f.awaitsFooter() || h.cursor.provesSynced(f) {
+			continue
+		}
+		err := h.sealCopy(f)
+		if err == nil {
+			continue
+		}
+		err = fmt.Errorf("wab: copy %s, whose end may not be on the disk: %w", f.name, err)
+		h.faults.Record("seal", err)
+		if errors.Is(err, errCopyRemains) { // seal would remove the original, although the copy's name may not be durable
+			f.retire(retired, err)
+		}
+	}
+}
+
+// errCopyRemains means that a failed copy may still have the segment's sealed name.
+var errCopyRemains = errors.New("the copy cannot be removed")
+
 // sealCopy replaces a recovered segment with a sealed copy, before the shard starts.
 //
 // Syncing the file itself would prove nothing: if a sync failed in the run that wrote it, the kernel
@@ -293,7 +319,10 @@ func (h *housekeeper) sealCopy(f *segmentFile) error {
 		return h.syncSealed(f, file, size)
 	})
 	if err != nil {
-		return errors.Join(err, vfs.RemoveAny(h.log.fs, name)) // the rename may have happened
+		if e := vfs.RemoveAny(h.log.fs, name); e != nil { // the rename may have happened
+			return fmt.Errorf("%w; %w: %w", err, errCopyRemains, e)
+		}
+		return err
 	}
 	h.faults.Record("remove", vfs.RemoveAny(h.log.fs, f.name)) // if it stays, the next start removes it
 	f.name = name

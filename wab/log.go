@@ -120,6 +120,9 @@ func (l *Log) open() error {
 	if err := l.loadProgress(entries); err != nil {
 		return err
 	}
+	for _, s := range l.shards {
+		s.housekeeper.sealUnproved()
+	}
 	if err := l.folder.SyncDirs(".", quarantine.Dir); err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func (s *Shard) applyProved(f *segmentFile) (unproved []groupEntry, err error) {
 		return nil, fmt.Errorf("wab: read the progress in %s: %w", f.name, err)
 	}
 	defer file.Close() // read only
-	allSynced := f.phase == sealed || s.cursor.atStart.Synced == Position{Segment: f.number, Index: f.index}
+	allSynced := f.phase == sealed || s.cursor.provesSynced(f)
 	w := segfile.Window{File: file, Scanner: segment.NewScanner(f.header.Nonce, segment.HeaderBytes, 1, f.off)}
 	w.Scanner.Codec = s.log.opts.Codec
 	w.Scanner.Progress = func(b []byte) {

@@ -185,6 +185,11 @@ func (s *Scanner) Describe(path string, name segfile.Name, size int64) *Segment 
 func (s *Scanner) handleDuplicate(file string, name segfile.Name, f *Segment) {
 	h, err := segfile.ReadHeader(s.FS, s.path(file))
 	if err == nil && name.Run == f.Run && h == f.Header && f.Suffix == segfile.SealedSuffix {
+		// f may be a copy whose process was killed before it synced the name. A power cut could then take both files.
+		if err := s.FS.SyncDir(s.Dir); err != nil {
+			s.Failed("remove", fmt.Errorf("wab: remove %s: %w", s.path(file), err))
+			return
+		}
 		s.remove(s.path(file))
 		return
 	}
