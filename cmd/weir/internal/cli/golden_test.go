@@ -69,7 +69,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"123c9db8-encrypted", "123c9db8-pushed", "123c9db8-forwarded", "123c9db8-spilled", "123c9db8-ranged",
 		"123c9db8-verified", "a1055956-restarted", "124b49e3-rerouted",
 		"3cfc378f-encrypted", "3cfc378f-pushed", "3cfc378f-forwarded", "3cfc378f-ranged", "3cfc378f-verified",
-		"3cfc378f-restarted", "3cfc378f-rerouted", "3cfc378f-parked",
+		"3cfc378f-restarted", "3cfc378f-rerouted", "3cfc378f-parked", "4878aa01-backfilled",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)

@@ -491,6 +491,38 @@ def rerouted(w: Work) -> None:
     w.finish(owed)
 
 
+def backfilled(w: Work) -> None:
+    def configure(*names: str) -> None:
+        w.configure(config('key_env = "KEY"\n', "".join(
+            f'[[sink]]\nname = "{name}"\ntype = "http"\n[sink.http]\nurl = "http://127.0.0.1:@ENDPOINT@/{name}"\n'
+            '[sink.drain]\norder_key = "{.order}"\n' for name in names)))
+
+    def are_parked() -> bool:
+        w.push([b'{"order": "other"}'])  # shows that the endpoint works
+        return all(w.run("weir deadletter export --sink-name", name, check=False).strip() for name in failing)
+    failing = {"kept": b'{"order": "fails at kept"}', "removed": b'{"order": "fails at removed"}'}
+    w.endpoint.status = lambda path, body: 500 if failing.get(path[1:]) == body else 200
+    configure("kept", "removed")
+    p = w.weir()
+    w.push(failing.values())
+    until(are_parked)
+    until(lambda: json.loads(w.run("weir status --json"))["backlog_records"] == 0)
+    stop(p)
+    configure("kept", "removed", "backfilled")
+    p = w.weir()
+    until(lambda: sum(r["request"] == "POST /backfilled" for r in w.endpoint.accepted) == len(failing))
+    w.endpoint.status = down
+    in_log = w.push([b'{"order": "owed"}'])
+    stop(p)
+    w.env["KEY"] = "ff" * 32  # the queues cannot be read, so the backfill stays due
+    configure("kept", "removed", "backfilled", "gained")
+    stop(w.weir())
+    w.env["KEY"] = KEY
+    # Only the tallies say that gained lacks the record of kept, and that backfilled has had the record of removed.
+    configure("kept", "backfilled", "gained")
+    w.finish([failing["kept"], *failing.values(), *in_log * 3])
+
+
 def verified(w: Work) -> None:
     w.env["SECRET"] = SECRET
     secret = 'signing_secret_env = "SECRET"\n'
@@ -618,7 +650,8 @@ def connected(w: Work) -> None:
 def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
-    later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, verified, subscribed, connected)
+    later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, backfilled, verified, subscribed,
+             connected)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
