@@ -2,6 +2,7 @@ package retry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -29,6 +30,8 @@ type sinkFunc func(context.Context, sinks.Batch) []sinks.Outcome
 func (f sinkFunc) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome { return f(ctx, b) }
 
 func (sinkFunc) Close() error { return nil }
+
+var errInjected = errors.New("the disk fails")
 
 // rig is a queue on a real store, in virtual time. It stands in for the shards and the statistics.
 type rig struct {
@@ -61,9 +64,14 @@ func (*rig) GivenUp(_ tally.Kind, _ []record.Coordinate, remove func() error) er
 func (*rig) LeftBacklog(deadletter.Letter)    {}
 func (*rig) Expired([]deadletter.Letter)      {}
 func (r *rig) InvalidOutcomes()               { r.t.Error("invalid outcomes") }
-func (r *rig) Failed(err error)               { r.t.Error(err) }
 func (*rig) Panicked(_ bool, value any) error { panic(value) }
 func (r *rig) Stepped(status Status)          { r.locked(func() { r.status = status }) }
+
+func (r *rig) Failed(err error) {
+	if !errors.Is(err, errInjected) {
+		r.t.Error(err)
+	}
+}
 
 func (r *rig) Redelivered(_ []record.Record, remove func() error) error {
 	r.locked(func() { r.removals++ })

@@ -1,0 +1,42 @@
+package retry
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// The store does not change when the log lets go of its copy.
+func TestAKeyMovesOnOnceItsFirstLetterHasLeftTheLog(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.add(4, deadletter.Letter{Parked: true})
+		r.route.Order.OrderKey = "{.key}"
+		r.inLog = tally.Ranges{tally.Run(wab.Position{}, 1)}
+		r.start(acceptAll)
+		r.after(time.Minute)
+		r.locked(func() { r.inLog = nil })
+		if got := r.after(time.Minute); !slices.Equal(got, []uint64{1, 3, 0, 2}) {
+			t.Errorf("delivered: %v", got)
+		}
+	})
+}
+
+func TestALetterThatCannotBeReadKeepsItsPlaceInItsKey(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.keys = 1
+		r.add(3, deadletter.Letter{Parked: true})
+		r.route.Order.OrderKey = "{.key}"
+		faults := vfstest.NewInjector(r.disk.FS)
+		faults.Add(vfstest.Fault{Kinds: vfstest.OpenRead, At: 2, Err: errInjected}) // the first read is the scan
+		r.disk.FS = faults
+		r.start(acceptAll)
+		if got := r.after(5 * time.Minute); !slices.Equal(got, []uint64{0, 1, 2}) || len(faults.Fired()) != 1 {
+			t.Errorf("delivered after %d failed reads: %v", len(faults.Fired()), got)
+		}
+	})
+}

@@ -1,0 +1,74 @@
+package account
+
+import (
+	"errors"
+	"log/slog"
+	"syscall"
+	"testing"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// A success would release the successors, which would then send later records first.
+func TestAMigrationFailsIfItCannotReadALetter(t *testing.T) {
+	a, letters := openWithTen(t, deadletter.Requeued)
+	faults := vfstest.NewInjector(vfstest.NewDisk())
+	from, err := deadletter.Open(faults, deadletter.Options{})
+	must(t, err)
+	defer from.Close()
+	must(t, from.Add(t.Context(), letters...))
+
+	faults.Add(vfstest.Fault{Kinds: vfstest.OpenRead, Err: syscall.EMFILE, Sticky: true})
+	keepsNothing := func(record.Source) bool { return false }
+	moved, err := Migrate(t.Context(), from, keepsNothing, []*Successor{a.Successor(drain.Options{})})
+	if moved != 0 || !errors.Is(err, syscall.EMFILE) {
+		t.Errorf("Migrate moves %d letters, and returns %v", moved, err)
+	}
+}
+
+func TestAnExpiredLetterCountsOnceIfItsRemovalIsRepeated(t *testing.T) {
+	s := newScript(t)
+	r := s.records[0]
+	must(t, s.options.Letters.Add(t.Context(), deadletter.Letter{Record: r}.As(deadletter.Spilled)))
+	s.play("pass 1")
+	one := []record.Coordinate{r.Coordinate}
+	if err := s.shards[0].GivenUp(tally.Expired, one, func() error { return errDisk }); !errors.Is(err, errDisk) {
+		t.Fatalf("got %v", err)
+	}
+	must(t, s.shards[0].GivenUp(tally.Expired, one, func() error { return s.remove(r) }))
+	if got, want := s.describe(), "5 = 4 waiting + 1 expired!"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestDamageToARecordThatWasDeliveredAheadOfTheCursorIsNoLoss(t *testing.T) {
+	s := newScript(t)
+	s.play("accept 3, stop, start-and-find-damaged 3")
+	if got, want := s.describe(), "5 = 1 delivered + 4 waiting"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestASmallQueueGetsAllReclaimedRecords(t *testing.T) {
+	former, letters := openWithTen(t, deadletter.Dead)
+	var records []record.Record
+	for _, l := range letters {
+		records = append(records, l.Record)
+	}
+	// They all fit, but not by the estimate for a single step.
+	small, err := deadletter.Open(vfstest.NewDisk(), deadletter.Options{MaxBytes: 8 * letterOverhead})
+	must(t, err)
+	defer small.Close()
+	o := former.opts
+	o.Letters = small
+	to := Recipient{Account: Open(o), Keyed: func() bool { return false }, Log: slog.New(slog.DiscardHandler)}
+
+	must(t, giveBack(t.Context(), []Recipient{to}, 0, records))
+	if got := small.Stats().Requeued; got != int64(len(records)) {
+		t.Errorf("%d of %d records are requeued", got, len(records))
+	}
+}

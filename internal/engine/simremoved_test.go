@@ -1,0 +1,78 @@
+package engine_test
+
+import (
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// withUnopenedSpill replaces a sink that has spilled, and starts while its DLQ cannot be opened.
+func withUnopenedSpill(w *world) {
+	withBusyKey(w)
+	awaitSpill(w)
+	w.must(w.stop())
+	dir := datadir.DeadLetterDir(w.endpoints[0].name)
+	w.configure(w.orderedEndpoint())
+	w.inject(vfstest.Fault{Kinds: vfstest.ReadDir, Name: dir, Err: syscall.EIO, Sticky: true})
+	w.must(w.start())
+	if len(w.engine.Removed()) > 0 {
+		w.t.Fatal("the DLQ is open")
+	}
+}
+
+func TestAFailedMigrationIsRetriedForAQueueThatOpensLate(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		withUnopenedSpill(w)
+		time.Sleep(1500 * time.Millisecond) // between two attempts
+		w.faults.Clear()
+		files := datadir.DeadLetterDir(w.endpoints[0].name) + "/*"
+		w.inject(vfstest.Fault{Kinds: vfstest.WriteAt, Name: files, Err: syscall.EIO, Sticky: true})
+		time.Sleep(5 * time.Second)
+		w.faults.Clear()
+		time.Sleep(time.Minute)
+		if hold := w.engine.Deliveries[0].Hold(); hold != "" {
+			w.t.Fatalf("the sink is still held: %s", hold)
+		}
+		w.settle()
+	})
+}
+
+// The backfill after the timeout has not seen those records, so it is no proof that the sink has had them.
+func TestAQueueThatOpensOnlyAtTheNextStartIsStillMigrated(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		withUnopenedSpill(w)
+		w.locked(func() {
+			for _, e := range w.events {
+				e.mayBeLate = true
+			}
+		})
+		time.Sleep(readTimeout + time.Minute)
+		w.must(w.stop())
+		w.faults.Clear()
+		w.must(w.start())
+		w.settle()
+	})
+}
+
+func TestTheLossesOfEveryShardOutliveTheirSink(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.shards = 2
+		old := w.newEndpoint(drain.Options{MaxAge: time.Minute}, sinks.Abilities{})
+		old.outage = unreachable
+		w.configure(old)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 0, sourceCount))) // one for each shard
+		time.Sleep(3 * time.Minute)
+		w.must(w.stop())
+		w.configure(w.orderedEndpoint())
+		w.must(w.start())
+		if _, losses := w.engine.Deliveries[0].Account.Balance(nil); losses.Records() != 2 {
+			w.t.Errorf("the losses are %+v", losses)
+		}
+	})
+}
