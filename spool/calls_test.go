@@ -322,3 +322,22 @@ func TestNoCallOverlapsOrFollowsASuccessOfItsRecord(t *testing.T) {
 		})
 	}
 }
+
+func TestAnOutageWhoseCallsFailLateEndsSoon(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		const connectTimeout = 127 * time.Second
+		repaired := time.Now().Add(30 * time.Minute)
+		to := scripted(func(ctx context.Context, _, _ int) error {
+			if time.Now().Before(repaired) {
+				time.Sleep(connectTimeout)
+				return down(ctx, "")
+			}
+			time.Sleep(time.Second)
+			return nil
+		})
+		q, _ := open(t, dir, &to.receiver, spool.Options{})
+		push(t, q, numbered(100)...)
+		time.Sleep(time.Until(repaired) + 2*connectTimeout)
+		wantStats(t, q, spool.Stats{Delivered: 100})
+	})
+}

@@ -88,3 +88,23 @@ func TestACallThatOutlastsCloseIsNoDeath(t *testing.T) {
 		to.wantCalls(t, 0, 5)
 	})
 }
+
+// A goroutine that the function has started can kill the process before the cursor is saved, at every start.
+func TestACallThatSucceedsJustBeforeADeathIsNotRepeatedForever(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		q, _ := open(t, dir, &receiver{answer: down}, spool.Options{})
+		push(t, q, numbered(1)...)
+		must(t, q.Close())
+		stored := filepath.Join(t.TempDir(), "data")
+		must(t, os.Mkdir(stored, 0o700))
+		must(t, os.CopyFS(stored, os.DirFS(dir)))
+
+		to := scripted(func(context.Context, int, int) error { return nil })
+		q, _ = open(t, dir, &to.receiver, spool.Options{})
+		wait(t, q)
+		must(t, os.Rename(filepath.Join(kill(t, q, dir), "calls"), filepath.Join(stored, "calls")))
+		q, _ = open(t, stored, &to.receiver, spool.Options{})
+		wait(t, q)
+		to.wantCalls(t, 0, 1)
+	})
+}

@@ -24,10 +24,11 @@ type call struct {
 	ownJob  job // spares an allocation, if the record has no job yet
 	slot    slot
 
-	started      time.Time
-	abandonAfter time.Duration
-	watchdog     *time.Timer
-	ended        chan struct{} // nil until an attempt joins
+	started        time.Time
+	followsSuccess bool // another call had succeeded shortly before
+	abandonAfter   time.Duration
+	watchdog       *time.Timer
+	ended          chan struct{} // nil until an attempt joins
 }
 
 func (c *call) id() record.ID { return c.records[0].ID }
@@ -91,6 +92,7 @@ func (r *Runner) begin(c *call, now time.Time) bool {
 		r.journal.put(id, note{state: running, deaths: r.journal.notes[id].deaths})
 	}
 	c.started = now
+	c.followsSuccess = now.Sub(r.lastSuccess) < r.hungAfter()
 	// The doubling keeps one record that always hangs from using up abandonedPerSlot.
 	c.abandonAfter = abandonTimeouts * r.options.Timeout << c.job.abandoned
 	if len(c.attempt.outcomes) == 1 { // any other attempt ends soon, and only then is its call worth a timer
@@ -117,11 +119,16 @@ func (r *Runner) end(c *call, result sinks.Outcome) {
 	case hasSucceeded:
 	case result.Verdict == sinks.Delivered:
 		j.result = result
-		if isClosed(c.attempt.over) { // the next attempt may come only after a restart
-			r.journal.put(id, note{state: succeeded})
+		r.lastSuccess = c.started
+		isLate := isClosed(c.attempt.over) // the next attempt may come only after a restart
+		if isLate || needsNote(&c.records[0]) {
+			r.noteSuccessLocked(id)
 		}
 	case wasAbandoned: // a newer call decides
 	case result.Verdict == sinks.Retry && r.ctx.Err() != nil: // the stop has caused it
+	case r.mayBeOutageLocked(c, result):
+		r.options.Log.Warn("a call has failed long after its timeout; retrying", "error", result.Reason)
+		r.journal.remove(id)
 	default:
 		j.result = result
 		r.journal.remove(id)
@@ -136,6 +143,14 @@ func (r *Runner) end(c *call, result sinks.Outcome) {
 	r.forgetIfDoneLocked(id, j)
 	r.running--
 	r.noteIdleLocked()
+}
+
+// mayBeOutageLocked reports whether a hung call has failed without successes on both sides of its start. The drain would
+// date the failure by the attempt that collects it, perhaps after the outage, and hold it against the parked record.
+func (r *Runner) mayBeOutageLocked(c *call, result sinks.Outcome) bool {
+	isHung := time.Since(c.started) >= r.hungAfter()
+	othersWork := c.followsSuccess && r.lastSuccess.After(c.started)
+	return isHung && !othersWork && result.Verdict == sinks.Retry && result.RetryAfter == 0
 }
 
 // watchLocked starts the watchdog of c, if that is a running call without one.

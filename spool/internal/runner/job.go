@@ -72,7 +72,9 @@ func (r *Runner) collectLocked(id record.ID) sinks.Outcome {
 	result := j.result
 	j.result = sinks.Outcome{}
 	j.collected = result.Verdict == sinks.Delivered
-	r.journal.remove(id)
+	if !j.collected {
+		r.journal.remove(id)
+	}
 	r.forgetIfDoneLocked(id, j)
 	return result
 }

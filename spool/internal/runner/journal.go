@@ -28,7 +28,7 @@ type state uint8
 const (
 	running   state = 1 + iota // a call has not returned
 	suspect                    // the process has died during a call
-	succeeded                  // a call has returned nil, and the drain does not know yet
+	succeeded                  // a call has returned nil, and the saved cursor may not show that
 )
 
 // A note is what the next start must know about a record.

@@ -35,6 +35,9 @@ type Runner struct {
 	jobs      map[record.ID]*job // guarded by mu
 	running   int                // calls; guarded by mu
 	abandoned int                // those of them without a slot; guarded by mu
+
+	successes   []record.ID // those in the journal, oldest first; guarded by mu
+	lastSuccess time.Time   // the start of the last call that has succeeded; guarded by mu
 }
 
 // New returns a runner that is not yet open.
@@ -58,6 +61,7 @@ func (r *Runner) Open(data vfs.FS, isEmpty bool) {
 			r.journal.remove(id)
 		case n.state == succeeded:
 			r.jobs[id] = &job{result: sinks.Outcome{Verdict: sinks.Delivered}}
+			r.successes = append(r.successes, id)
 		default:
 			n = n.afterRestart(time.Now())
 			r.journal.put(id, n)
@@ -108,12 +112,16 @@ func (r *Runner) noteIdleLocked() {
 	}
 }
 
-// Close closes the journal. A call that still runs counts as no death, and its result is ignored.
-func (r *Runner) Close() {
+// Close closes the journal. A call that still runs counts as no death, and its result is ignored. isEmpty is as for
+// Open.
+func (r *Runner) Close(isEmpty bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, n := range r.journal.notes {
+		isCollected := n.state == succeeded && (r.jobs[id] == nil || r.jobs[id].collected)
 		switch {
+		case isEmpty, isCollected:
+			r.journal.remove(id)
 		case n.state != running:
 		case n.deaths == 0:
 			r.journal.remove(id)
