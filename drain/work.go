@@ -34,7 +34,8 @@ func (d *Drain) Work(index int) stages.Work {
 
 func (d *Drain) workOnLetters() stages.Work {
 	store := d.room.store.Stats()
-	if store.Requeued+store.Parked == 0 {
+	toSend := store.Of(deadletter.Requeued, deadletter.Failed, deadletter.Blocked, deadletter.Spilled)
+	if toSend.Letters == 0 {
 		return stages.Work{}
 	}
 	work := d.workOf(&d.retryWorker)

@@ -19,11 +19,11 @@ type Activity struct {
 	willWake bool
 }
 
-func (a *Activity) sleep(next Next) {
+func (a *Activity) sleep(willWake bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.asleep = true
-	a.willWake = !next.At.IsZero() || next.Busy
+	a.willWake = willWake
 }
 
 func (a *Activity) wake() {

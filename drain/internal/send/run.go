@@ -39,7 +39,8 @@ func (l *Loop) Run(task Task) {
 		if l.continueStop(next.Busy, now) || next.Done {
 			return
 		}
-		l.worker.Activity.sleep(next)
+		willWake := !next.At.IsZero() || next.Busy
+		l.worker.Activity.sleep(willWake)
 		event := l.await(next)
 		l.worker.Turn.Wait()
 		l.worker.Activity.wake()

@@ -55,7 +55,7 @@ var owners = []owner{
 		allowed: []string{
 			accountPackage,
 			// These write to a store.
-			"cmd/weir/internal/cli/deadletter.go", "cmd/weir/internal/daemon/storage.go",
+			"cmd/weir/internal/cli/deadletter.go", "internal/engine/queue.go",
 			"internal/engine/dropped/dropped.go", "cmd/weir/internal/replay/deliver.go",
 		},
 		instead: "inventory.OpenQueue",
