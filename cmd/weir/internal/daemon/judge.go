@@ -84,20 +84,21 @@ func sendersRefused(st *admin.Status) uint64 {
 	return n
 }
 
-// watchInterval is how often the status is judged if nobody asks for it.
+// watchInterval is how often the status is judged if nobody asks for it. An idle daemon waits twice as long.
 const watchInterval = beat.Interval
 
 // watch keeps the log and the trends up to date until ctx is done.
 func (rp *reporter) watch(ctx context.Context) {
 	logged := 0
 	var st admin.Status
-	for beat.Sleep(ctx, beat.Delay(0)) {
-		// Asking the disk would be most of an idle daemon's work. Each sample of the history still does.
+	for beats := 0; beat.Sleep(ctx, beat.Delay(0)); beats++ {
+		// This would be most of an idle daemon's work. Each sample of the history still asks the disk.
 		isIdle := st.Level == admin.Good && st.BacklogRecords == 0 && !rp.storage.wab.LowSpace()
-		if isIdle {
-			st = rp.statusWithoutIO()
-		} else {
+		switch {
+		case !isIdle:
 			st = rp.Status(true)
+		case beats%2 == 0:
+			st = rp.statusWithoutIO()
 		}
 		hints := st.Hints // none ends before a restart
 		for ; logged < len(hints); logged++ {
