@@ -386,3 +386,21 @@ func TestAnOutageWhoseCallsFailLateEndsSoon(t *testing.T) {
 		wantStats(t, q, spool.Stats{Delivered: 100})
 	})
 }
+
+func TestSlowCallsKeepTheOrderOfASerialQueue(t *testing.T) {
+	for _, key := range []string{"", "{.key}"} {
+		inBubble(t, func(t *testing.T, dir string) {
+			to := scripted(func(_ context.Context, n, _ int) error {
+				time.Sleep([]time.Duration{0, time.Second, 0, 0, 20 * time.Second}[n%5])
+				return nil
+			})
+			q, _ := open(t, dir, &to.receiver, spool.Options{Concurrency: 1, OrderKey: key})
+			all := numbered(40)
+			push(t, q, all...)
+			wait(t, q)
+			if !slices.Equal(to.accepted, all) {
+				t.Errorf("key %q: got %v", key, to.accepted)
+			}
+		})
+	}
+}

@@ -140,11 +140,49 @@ func TestExitsWithoutCloseKeepTheOrderOfASerialQueue(t *testing.T) {
 	}
 }
 
-func TestASerialQueuePassesARecordWithoutWhichTheProcessSurvives(t *testing.T) {
+func TestByDefaultNoNumberOfDeathsReordersASerialQueue(t *testing.T) {
+	testtier.Extended(t)
+	for _, key := range []string{"", "{.key}"} {
+		inBubble(t, func(t *testing.T, dir string) {
+			o := spool.Options{Concurrency: 1, OrderKey: key}
+			all := numbered(50)
+			called := make(chan int, len(all))
+			slow := scripted(func(ctx context.Context, n, _ int) error {
+				called <- n
+				return timeOut(ctx)
+			})
+			for run, pause := range []int{0, 0, 0, 0, 10, 40, 160, 640, 2560} {
+				began := time.Now()
+				q, log := open(t, dir, &slow.receiver, o)
+				if run == 0 {
+					push(t, q, all...)
+				}
+				n := <-called
+				if took := time.Since(began); n != 0 || int(took.Seconds()) != pause {
+					t.Fatalf("run %d began with record %d after %v", run, n, took)
+				}
+				if strings.Contains(log.String(), "stall") {
+					t.Errorf("a pause is no stall: %s", log)
+				}
+				dir = kill(t, q, dir)
+			}
+
+			to := new(receiver)
+			q, _ := open(t, dir, to, o)
+			time.Sleep(3 * time.Hour)
+			must(t, q.Close())
+			if !slices.Equal(to.accepted, all) {
+				t.Errorf("got %v", to.accepted)
+			}
+		})
+	}
+}
+
+func TestASerialQueueWithATimeoutPassesARecordWithoutWhichTheProcessSurvives(t *testing.T) {
 	testtier.Extended(t)
 	for _, closesDuringPause := range []bool{false, true} {
 		inBubble(t, func(t *testing.T, dir string) {
-			o := spool.Options{Concurrency: 1}
+			o := spool.Options{Concurrency: 1, Timeout: time.Minute}
 			killed := make(chan bool, 1)
 			to := scripted(func(ctx context.Context, n, _ int) error {
 				if n > 0 {

@@ -64,6 +64,9 @@ type Options struct {
 	// still counts. Until then the call counts toward Concurrency, its key waits, and its record is not called again.
 	// Only a record without a key is called again, after ten times Timeout, unless Concurrency is 1.
 	//
+	// With Concurrency 1, a record during whose calls the process keeps ending blocks the others. If Timeout is set, it
+	// counts as failing after five such calls, and they pass it.
+	//
 	// For any other sink, Timeout is drain.Options.SinkTimeout.
 	Timeout time.Duration
 }

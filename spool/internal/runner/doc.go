@@ -24,5 +24,5 @@
 //	4 or more    is parked first, for a time that grows with each death
 //
 // A death never makes a dead letter, because a program that is often killed looks the same. With a concurrency of
-// 1, parking would change the order, so a pause comes first; see pause.go.
+// 1, parking would change the order, so all calls pause instead; see pause.go.
 package runner

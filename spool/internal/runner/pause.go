@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// A pause replaces the first parking of a record if the concurrency is 1. Such a queue keeps its order while no record
+// A pause replaces the parking of a record if the concurrency is 1. Such a queue keeps its order while no record
 // fails, and a program that exits without Close has no failing record. So no call starts for a while, to see whether
 // the process also ends without the record:
 //
@@ -16,6 +16,8 @@ import (
 //	the process ends            does not count, because the journal still has the count before it
 //	the queue is closed         counts, and the next run continues the pause
 //	neither                     counts, and the record is called
+//
+// No pause proves that the record is to blame, so only Options.MayPassSuspects lets parking follow the first one.
 type pause struct {
 	id       record.ID
 	note     note // for the journal, once the process has survived
@@ -23,7 +25,9 @@ type pause struct {
 }
 
 func (r *Runner) needsPause(n note) bool {
-	return r.options.Concurrency == 1 && n.deaths == parkAfter && n.notBefore.After(time.Now())
+	mayPark := r.options.MayPassSuspects && n.deaths > parkAfter
+	isDelayed := n.notBefore.After(time.Now())
+	return r.options.Concurrency == 1 && isDelayed && !mayPark
 }
 
 func (r *Runner) beginPause(id record.ID, n note) {
@@ -33,7 +37,7 @@ func (r *Runner) beginPause(id record.ID, n note) {
 		"id", id.String(), "times", n.deaths, "until", n.notBefore.Round(time.Second))
 }
 
-// awaitPause reports whether calls may start.
+// awaitPause reports whether calls may start. The attempt waits, because other keys could pass a deferred record.
 func (r *Runner) awaitPause(ctx context.Context) bool {
 	if r.pause == nil {
 		return true

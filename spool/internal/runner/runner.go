@@ -16,6 +16,8 @@ type Options struct {
 	Concurrency int
 	Timeout     time.Duration
 	Log         *slog.Logger
+	// MayPassSuspects lets later records pass one during whose calls the process keeps ending, although Concurrency is 1.
+	MayPassSuspects bool
 }
 
 // Runner takes a drain's batches in place of the function. It is safe for concurrent use.
@@ -85,7 +87,13 @@ func (r *Runner) Abilities() sinks.Abilities {
 }
 
 // LongestAttempt returns a time within which Deliver always returns.
-func (r *Runner) LongestAttempt() time.Duration { return r.hungAfter() + time.Minute }
+func (r *Runner) LongestAttempt() time.Duration {
+	longest := r.hungAfter() + time.Minute
+	if r.options.Concurrency == 1 && !r.options.MayPassSuspects {
+		longest += longestDelay // of a pause
+	}
+	return longest
+}
 
 // Stop lets no more calls start, and waits for those that run. If ctx ends first, it cancels them, waits for up to
 // grace more, and returns how many it has canceled. Then all attempts return. It may be called only once.
