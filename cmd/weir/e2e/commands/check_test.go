@@ -27,7 +27,7 @@ type verdict int
 
 const (
 	starts          verdict = iota // the check passes, also with --as-daemon and beside the daemon
-	refusedAnywhere                // the settings contradict each other, so the start and the check fail
+	refusedAnywhere                // the start fails, and so does the check, even where weir has never run
 	refused                        // the start fails, and so does the check once weir has used the data directory
 	refusedHere                    // the start fails, but might not elsewhere, so only --as-daemon fails
 )
@@ -215,11 +215,11 @@ func startCases() []startCase {
 		},
 
 		{
-			name: "http: empty token", verdict: refused, mention: "is empty",
+			name: "http: empty token", verdict: refusedAnywhere, mention: "is empty",
 			config: httpSink + "token_file = 'token'", script: "touch token",
 		},
 		{
-			name: "http: placeholder in a variable", verdict: refused, mention: "signing_secret_env",
+			name: "http: placeholder in a variable", verdict: refusedAnywhere, mention: "signing_secret_env",
 			config: httpSink + "signing_secret_env = 'SECRET'", env: "SECRET=x",
 		},
 

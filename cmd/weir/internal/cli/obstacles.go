@@ -16,7 +16,6 @@ import (
 func checkStart(c setting.Config, asDaemon bool, out io.Writer) error {
 	cfg := c.(*config.Config)
 	found := preflight.Run(cfg)
-	cfg.AllowsPlaceholders = !asDaemon && !found.HasRunHere
 	fatal := found.Certain
 	if asDaemon {
 		fatal = slices.Concat(found.Certain, found.Possible, found.OfOtherUser)

@@ -53,8 +53,6 @@ type Config struct {
 
 	File     string   // that was read; empty for none
 	Warnings []string // about settings without effect; set by Load
-	// AllowsPlaceholders makes PrintSample print an invalid secret's error instead of returning it.
-	AllowsPlaceholders bool
 
 	loader *setting.Loader // has the values as they were given; set by Load
 	// atStart is the configuration with which the sources were opened, if this one comes from a reload.
@@ -354,10 +352,6 @@ func (c *Config) PrintSample(w io.Writer) error {
 			return err
 		}
 		sample, err := s.Sample()
-		if err != nil && c.AllowsPlaceholders && s.hasPlaceholder() {
-			sample = fmt.Sprintf("(not shown, and weir would not start until this is resolved: %v)\n", err)
-			err = nil
-		}
 		if err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package config
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -90,23 +89,6 @@ func (s *Sink) reader() Reader {
 	libraryReadsEnvironment := s.Type == "s3" || s.Type == "postgres"
 	r.UsesEnvironment = r.UsesEnvironment || libraryReadsEnvironment
 	return r
-}
-
-// hasPlaceholder reports whether the sink cannot use its secrets or certificates, although all their files exist.
-func (s *Sink) hasPlaceholder() bool {
-	r := s.reader()
-	lacksFile := func(one secretwatch.Secret) bool { return !areRegularFiles(one.Files) }
-	return !slices.ContainsFunc(r.Secrets, lacksFile) && r.Try() != nil
-}
-
-func areRegularFiles(names []string) bool {
-	for _, name := range names {
-		path, _ := secret.Path(name) // Stat fails too
-		if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
-			return false
-		}
-	}
-	return true
 }
 
 func tryServer(o *httpsource.Options) error {

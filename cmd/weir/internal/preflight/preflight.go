@@ -69,8 +69,6 @@ type Result struct {
 	// OfOtherUser is like Possible, for owners and permissions. It is used instead if the data directory belongs to
 	// another user. That user evidently runs the daemon, so the remedies in these errors would do harm.
 	OfOtherUser []error
-	// HasRunHere is set if weir has used the data directory. Elsewhere, the files may only stand in for the daemon's.
-	HasRunHere bool
 }
 
 // checker is the state of one call of Run.
@@ -79,6 +77,7 @@ type checker struct {
 	own ownfiles.Set
 
 	hasOtherUser bool // the data directory belongs to another user
+	hasRunHere   bool // weir has used the data directory; elsewhere, the files may only stand in for the daemon's
 	result       Result
 }
 
@@ -107,7 +106,7 @@ func (c *checker) note(key string, o *obstacle) {
 		err = fmt.Errorf("%s: %w", key, err)
 	}
 	switch {
-	case o.cause == settings, o.cause == thisMachine && c.result.HasRunHere:
+	case o.cause == settings, o.cause == thisMachine && c.hasRunHere:
 		c.result.Certain = append(c.result.Certain, err)
 	case o.cause == thisUser && c.hasOtherUser:
 		c.result.OfOtherUser = append(c.result.OfOtherUser, err)

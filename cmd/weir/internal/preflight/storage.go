@@ -25,7 +25,7 @@ import (
 // checkDataDir also finds out whether this is the daemon's machine and user.
 func (c *checker) checkDataDir() {
 	dir := c.cfg.WAB.Dir
-	c.result.HasRunHere = hasBeenUsed(dir)
+	c.hasRunHere = hasBeenUsed(dir)
 	if isMissing(dir) {
 		c.note("wab.dir", c.creatable(dir))
 		return
