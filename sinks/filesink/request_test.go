@@ -54,7 +54,7 @@ func TestALineHasNoCredentials(t *testing.T) {
 		Cf-Access-Jwt-Assertion Cf-Access-Client-Id X-Goog-Iap-Jwt-Assertion X-Amzn-Oidc-Data X-Amzn-Oidc-Identity
 		X-Amzn-Ava-User-Context X-Ms-Client-Principal X-Ms-Token-Aad-Id-Token X-Pomerium-Jwt-Assertion
 		X-Pomerium-Claim-Email Teleport-Jwt-Assertion X-Userinfo X-Endpoint-Api-Userinfo X-Jwt-Payload Oidc_claim_sub
-		X-Forwarded-Email X-Forwarded-User Remote-User Tailscale-User-Login X-Original-Cookie X-Saml-Response
+		X-Forwarded-Email X-Original-Cookie X-Saml-Response
 		X-Forwarded-Query X-Query-String X-Original-Args`) {
 		check(name, omitted, "opaque")
 	}
@@ -88,6 +88,8 @@ func TestALineHasNoCredentials(t *testing.T) {
 		"Content-Type": "application/json; v=1", "Sec-Ch-Ua-Mobile": "?0", "X-Subject": "Why? Yes/no?", "X-Empty": "",
 		"X-Shopify-Shop-Domain": "a.myshopify.com", "X-Plan": "Basic plan", "X-Amzn-Trace-Id": "Root=1-2-3",
 		"X-Query-Id": "7", "X-Claim-Id": "7", "X-Forwarded-User-Agent": "curl", "Baggage": "sentry-public_key=1,key=2",
+		"Remote-User": "ann", "X-Forwarded-User": "ann", "Remote-Groups": "admins", "Tailscale-User-Login": "ann@github",
+		"X-Search-Query": "red shoes", "X-Job-Args": "--all",
 	} {
 		check(name, value, value)
 	}

@@ -19,12 +19,12 @@ var (
 		`jwt|assertion|oidc|saml|cookie|credential`)
 	// senderCredential matches those of them that can be nothing else.
 	senderCredential = regexp.MustCompile(`authorization|api[-_]?key|token|secret|password|signature|hmac`)
-	// identityName matches the other headers in which an authenticating proxy vouches for a user.
+	// identityName matches the other headers in which an authenticating proxy vouches for a user. A mere user name or
+	// group stays, because audit trails need it.
 	identityName = regexp.MustCompile(`^(?:cf-access-|x-amzn-ava-|x-ms-client-principal|x-pomerium-claim-|` +
-		`tailscale-user-|.*user-?info$|` +
-		`(?:x-forwarded|x-remote|remote)-(?:user|name|email|groups?|preferred-username)$)`)
+		`.*user-?info$|(?:x-forwarded|x-remote|remote)-email$)`)
 	// queryName matches the headers in which a proxy repeats only the query.
-	queryName = regexp.MustCompile(`(?:query(?:[-_]?(?:string|params))?|-args)$`)
+	queryName = regexp.MustCompile(`query[-_]?(?:string|params)$|(?:forwarded|original|request|raw|url|uri)-(?:query|args)$`)
 	// eventName matches the headers that describe an event or its provider, although they are named like a key or have
 	// a URL. Bitbucket's event type is X-Event-Key.
 	eventName = regexp.MustCompile(`^(?:(?:.*-)?(?:event|idempotency)-key|x-goog-resource-uri|user-agent|` +
