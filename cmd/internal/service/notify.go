@@ -47,17 +47,18 @@ func (n Notifier) Send(state string) error {
 }
 
 // Watchdog pings the service manager until ctx is done. It calls alive before each ping. alive must
-// query every part of the daemon, so that a stuck part stops the pings.
-func (n Notifier) Watchdog(ctx context.Context, alive func(), failed func(error)) {
+// query every part of the daemon, so that a stuck part stops the pings. If it returns false, that ping is left out.
+func (n Notifier) Watchdog(ctx context.Context, alive func() bool, failed func(error)) {
 	if n.path == "" || n.interval == 0 {
 		return
 	}
 	tick := time.NewTicker(n.interval)
 	defer tick.Stop()
 	for {
-		alive()
-		if err := n.Send("WATCHDOG=1"); err != nil {
-			failed(err)
+		if alive() {
+			if err := n.Send("WATCHDOG=1"); err != nil {
+				failed(err)
+			}
 		}
 		select {
 		case <-tick.C:

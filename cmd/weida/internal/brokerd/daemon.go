@@ -109,7 +109,11 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 	}
 	service.ReleaseStartPages()
 	notifyState("READY=1")
-	go notify.Watchdog(serving, func() { d.admin.queues() },
+	isAlive := func() bool {
+		d.admin.queues()
+		return true
+	}
+	go notify.Watchdog(serving, isAlive,
 		func(err error) { log.Warn("could not send a watchdog ping to the service manager", "error", err) })
 	log.Info("serving", "queues", len(c.Queues), "listen", strings.Join(d.addresses(), " "), "admin",
 		cmp.Or(d.server.Addr(), c.Admin.Socket))

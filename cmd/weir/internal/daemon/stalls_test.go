@@ -274,6 +274,9 @@ func TestEachStageIsNamedWhileItStandsStill(t *testing.T) {
 			})
 			if c.kind == stages.Disk {
 				r.checkAnswersWithoutDisk()
+				if !r.isAlive(time.Hour) || r.isAlive(0) {
+					t.Error("the watchdog's pings should stop only once the disk has hung for too long")
+				}
 			}
 			close(r.released)
 			r.gate.Release()
@@ -284,6 +287,9 @@ func TestEachStageIsNamedWhileItStandsStill(t *testing.T) {
 				r.storage.engine.Watch.Look(time.Now())
 				return r.Status(true).Level == admin.Good
 			})
+			if !r.isAlive(0) {
+				t.Error("the watchdog gets no ping after the stall")
+			}
 		})
 	}
 	for kind := range stages.Kinds {

@@ -25,4 +25,13 @@ boot_1() {
 	hang suspended 'dmsetup --noudevsync suspend --nolockfs data' 'dmsetup --noudevsync resume data'
 	hang frozen 'fsfreeze --freeze /var/lib/weir' 'fsfreeze --unfreeze /var/lib/weir'
 	check "systemd has not restarted weir" prints '^0$' systemctl show --value --property NRestarts weir
+
+	start_load watchdog
+	fsfreeze --freeze /var/lib/weir
+	check "weir gives up on a disk that stays frozen" eventually prints 'gets no ping' log_of weir
+	check "and systemd's watchdog acts" eventually prints '^watchdog$' systemctl show --value --property Result weir
+	fsfreeze --unfreeze /var/lib/weir
+	check "weir then starts again" eventually systemctl is-active weir
+	stop_load watchdog
+	check "every acked record arrives" all_arrive /run/watchdog.acks
 }
