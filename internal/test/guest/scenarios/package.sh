@@ -12,6 +12,8 @@ runs_installed() { # UNIT PROGRAM
 	[ "/proc/$(systemctl show --value --property MainPID "$1")/exe" -ef "$2" ]
 }
 
+waits_for_network() { prints network-online systemctl show --property After "$1"; }
+
 upgrade() {
 	set_up old.deb
 	configure_instance app
@@ -24,6 +26,10 @@ upgrade() {
 	check "an upgrade restarts weir" runs_installed weir /usr/bin/weir
 	check "and the broker" runs_installed weida-broker /usr/bin/weida
 	check "every record arrives that either release has acked" all_arrive /run/upgrade.acks
+	for unit in weir weir@app weida-broker; do
+		check "$unit still waits for the network" waits_for_network $unit
+	done
+	rm /etc/systemd/system/weir.service.d/00-weir-network.conf
 }
 
 reinstall() {
@@ -36,7 +42,8 @@ reinstall() {
 	check "a removal stops every daemon" not pgrep -x 'weir|weida'
 	package --install /share/new.deb
 	check "the units are enabled after the next installation" each_unit is-enabled
-	check "and they run" each_unit is-active
+	check "a wait for the network that was deleted does not return" not waits_for_network weir
+	check "the units run" each_unit is-active
 	check "a unit that was never enabled does not" not systemctl is-active weir-http.socket
 }
 
