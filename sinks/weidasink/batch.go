@@ -73,9 +73,12 @@ func (a *attempt) sendBatches() (understood bool) {
 func (a *attempt) handsOver(s sent) bool {
 	isRefused := s.err != nil || len(s.refused) > 0 || s.isFailing
 	hasFinal := slices.ContainsFunc(s.refused, func(r uplink.Refusal) bool { return r.Final })
-	othersMayAccept := (s.isFull || s.isFailing) && s.hasAlternative && isRefused && !hasFinal
+	isReceiversFault := s.isFull || s.isFailing
+	isRetryable := isRefused && !hasFinal
+	othersMayAccept := isReceiversFault && isRetryable && s.hasAlternative
 	wasNotRead := refusedUnread(s.err) || errors.Is(s.err, errLinkGone)
-	if !othersMayAccept && !wasNotRead || a.handovers >= len(a.sink.set.urls) {
+	mayHelp := othersMayAccept || wasNotRead
+	if !mayHelp || a.handovers >= len(a.sink.set.urls) {
 		return false
 	}
 	a.handovers++

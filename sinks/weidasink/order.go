@@ -34,5 +34,6 @@ func (a *attempt) keepOnlyFirst() {
 // isOrdered reports whether the records must go to the same receiver as those of earlier calls.
 func (a *attempt) isOrdered() bool {
 	drain, ok := a.batch.Monitor.(interface{ IsOrdered() bool })
-	return ok && drain.IsOrdered() || a.batch.KeepOrder || a.sink.set.MaxInFlight == 1
+	drainKeepsOrder := ok && drain.IsOrdered()
+	return drainKeepsOrder || a.batch.KeepOrder || a.sink.set.MaxInFlight == 1
 }

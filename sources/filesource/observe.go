@@ -304,7 +304,9 @@ func (l *listing) compareWith(f *facts, s *sighting, c *candidate) {
 	sameInode := c.id.Inode == s.known.File.Inode && c.birth == s.known.Birth
 	renumbered := sameInode && c.id != s.known.File
 	volumeIsBack := s.known.Away && (c.id.Device == s.known.File.Device || s.stream.volume != replaced)
-	remounted := renumbered || volumeIsBack && (sameInode || !c.ownName)
+	isSameOrRotated := sameInode || !c.ownName
+	cameWithVolume := volumeIsBack && isSameOrRotated
+	remounted := renumbered || cameWithVolume
 	tooLate := s.known.Missed != 0 && c.modified > s.known.Missed+int64(l.source.set.lostAfter) && !remounted
 	if about.unready || wasOverwritten || tooLate || !s.known.mayBeIn(c) {
 		return

@@ -81,7 +81,8 @@ var (
 func serverParameter(t *translation, o option) error {
 	isCustom := strings.Contains(o.name, ".")
 	isOfDriver := camelCase.MatchString(o.name) && !slices.Contains(serverCamelCase, strings.ToLower(o.name))
-	if t.scheme.isJDBC || isOfDriver || vital.MatchString(o.name) && !isCustom {
+	isVital := vital.MatchString(o.name) && !isCustom
+	if t.scheme.isJDBC || isOfDriver || isVital {
 		return dropUnlessVital(t, o)
 	}
 	t.note("kept the option " + o.name + ": remove it from url if PostgreSQL does not know it")

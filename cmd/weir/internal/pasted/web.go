@@ -33,7 +33,8 @@ func (t *translation) parseWeb() (server, path, query string, err error) {
 	// An API's path can have an @, but that of a preset's server has none outside a field.
 	plainPath, _, _ := strings.Cut(path, "{")
 	hasLoginInPath := (host == "" || t.Text("preset") != "") && strings.Contains(plainPath, "@")
-	if hasBadHost || hasLoginInPath || hasLateAt && endsInPassword {
+	hasSplitPassword := hasLateAt && endsInPassword
+	if hasBadHost || hasLoginInPath || hasSplitPassword {
 		return "", "", "", errWebURL
 	}
 	if hasLateAt && strings.Contains(login+host, ":") {
