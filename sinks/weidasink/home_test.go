@@ -36,6 +36,7 @@ func TestOnlyUnorderedRecordsUseEveryHub(t *testing.T) {
 	for name, c := range map[string]struct {
 		drain   drain.Options
 		hubAsks bool
+		spreads bool
 		want    int
 	}{
 		"no order":        {want: 3},
@@ -43,6 +44,9 @@ func TestOnlyUnorderedRecordsUseEveryHub(t *testing.T) {
 		"never_overtake":  {drain: drain.Options{NeverOvertake: true}, want: 1},
 		"one in flight":   {drain: drain.Options{MaxInFlight: 1}, want: 1},
 		"the hubs ask it": {hubAsks: true, want: 1},
+
+		"spread_ordered":                   {drain: drain.Options{OrderKey: "{.key|all}"}, spreads: true, want: 3},
+		"spread_ordered, and the hubs ask": {hubAsks: true, spreads: true, want: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(s *simulation) {
@@ -51,6 +55,7 @@ func TestOnlyUnorderedRecordsUseEveryHub(t *testing.T) {
 					h.needsOrder.Store(c.hubAsks)
 				}
 				s.drain = c.drain
+				s.spreads = c.spreads
 				s.drain.BatchRecords = 50
 				s.awaitStored(len(s.edge(strings.Join(urlsOf(hubs), ","), 60_000, []int{100})), hubs...)
 				used := slices.DeleteFunc(hubs, func(h *hub) bool { return h.stored.Load() == 0 })

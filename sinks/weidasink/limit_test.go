@@ -43,6 +43,7 @@ type simulation struct {
 	socket  *narrow // the sink's
 	edges   byte
 	drain   drain.Options // of each edge
+	spreads bool          // Options.SpreadOrdered
 }
 
 func simulate(t *testing.T, test func(s *simulation)) {
@@ -94,7 +95,7 @@ func (s *simulation) queueAt(addresses, maxBytes int, maxDiskBytes int64) (urls 
 }
 
 func (s *simulation) sink(urls ...string) *Sink {
-	sink := checked(newSink(Options{URL: strings.Join(urls, ",")}, s.socket))
+	sink := checked(newSink(Options{URL: strings.Join(urls, ","), SpreadOrdered: s.spreads}, s.socket))
 	s.Cleanup(func() { _ = sink.Close() })
 	return sink
 }

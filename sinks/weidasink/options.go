@@ -54,6 +54,8 @@ type Options struct {
 	KeepAlive      time.Duration
 	SilenceTimeout time.Duration
 	IdleTimeout    time.Duration
+
+	SpreadOrdered bool
 }
 
 // Declare declares the settings of the section [sink.weida].
@@ -71,6 +73,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Int("max_in_flight", &o.MaxInFlight, 0, "Maximum unconfirmed records across all batches. 0: adaptive "+
 		"concurrency, which increases while throughput improves.").
 		Formerly(512).Between(0, mostInFlight)
+	s.Bool("spread_ordered", &o.SpreadOrdered, "With several URLs, ordered records use every hub instead of one. "+
+		"That shares one edge's load, but gives up their order.")
 	s.Size("max_record_bytes", &o.MaxRecordBytes, 0, "Largest record that is sent; a larger one becomes a "+
 		"dead letter. 0: no limit, and a record that is too large for the queue is retried forever.")
 	s.Text("identity_dir", &o.IdentityDir, "", "Directory of this weir's key, which is created if needed. Empty: "+

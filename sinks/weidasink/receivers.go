@@ -16,9 +16,10 @@ import (
 // and when a link is replaced. It does no I/O, and is safe for concurrent use.
 type receivers struct {
 	// These fields never change.
-	listed []*receiver // in the order of the configuration
-	byURL  map[string]*receiver
-	links  func() []steer.Link // returns those that are up, without blocking
+	listed         []*receiver // in the order of the configuration
+	byURL          map[string]*receiver
+	links          func() []steer.Link // returns those that are up, without blocking
+	spreadsOrdered bool                // Options.SpreadOrdered
 
 	mu      sync.Mutex // also guards each receiver
 	latest  *receiver  // got the last request, or is nil; the rotation continues after it
@@ -145,7 +146,7 @@ func (all *receivers) sharesLoadLocked(r *receiver) bool {
 // candidatesLocked returns the receivers that may get the next request, the best first.
 func (all *receivers) candidatesLocked(isOrdered bool, now time.Time) []*receiver {
 	var only *receiver
-	if isOrdered || all.needOrderLocked() {
+	if all.usesHomeLocked(isOrdered) {
 		only = all.home.choose(now)
 	} else if ready := all.readyLocked(now); len(ready) > 0 {
 		return ready
@@ -221,7 +222,7 @@ func (all *receivers) beginLocked(r *receiver, isOrdered bool) *turn {
 	all.latest = r
 	r.inFlight++
 	t := &turn{link: r.link, isOrdered: isOrdered}
-	if isOrdered || all.needOrderLocked() {
+	if all.usesHomeLocked(isOrdered) {
 		t.home = all.home.current
 	}
 	return t
@@ -314,6 +315,11 @@ func (all *receivers) needOrder() bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	return all.needOrderLocked()
+}
+
+func (all *receivers) usesHomeLocked(isOrdered bool) bool {
+	needsOrder := isOrdered || all.needOrderLocked()
+	return needsOrder && !all.spreadsOrdered
 }
 
 func (all *receivers) needOrderLocked() bool {

@@ -130,6 +130,7 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 	s.requester = s.rt.Requester(clientTLS)
 	host, _ := os.Hostname() // without a key or a name, edges merely share a home
 	s.receivers = newReceivers(set.urls, cmp.Or(s.key, host), s.linksNow)
+	s.receivers.spreadsOrdered = set.SpreadOrdered
 	return s, nil
 }
 
