@@ -211,3 +211,47 @@ func TestASerialQueueWithATimeoutPassesARecordWithoutWhichTheProcessSurvives(t *
 		})
 	}
 }
+
+// The journal has only some of the successes that the saved cursor lacks.
+func TestARepeatedRecordIsFollowedByTheLaterOnesOfItsKey(t *testing.T) {
+	for _, c := range []struct {
+		options spool.Options
+		want    []int
+	}{
+		{spool.Options{}, []int{0}},
+		{spool.Options{OrderKey: "{.key}"}, []int{0, 7}},
+		{spool.Options{Concurrency: 1}, []int{0, 1, 2, 3, 4, 5, 6, 7, 8}},
+	} {
+		inBubble(t, func(t *testing.T, dir string) {
+			all := numbered(9)
+			takesNone := scripted(func(ctx context.Context, _, _ int) error { return timeOut(ctx) })
+			q, _ := open(t, dir, &takesNone.receiver, c.options)
+			push(t, q, all...)
+			stored := kill(t, q, dir)
+
+			takesFirst := scripted(func(ctx context.Context, n, _ int) error {
+				if n > 0 {
+					return timeOut(ctx)
+				}
+				return nil
+			})
+			q, _ = open(t, dir, &takesFirst.receiver, spool.Options{Concurrency: 1})
+			time.Sleep(time.Second)
+			must(t, q.Close()) // which forgets the success of record 0
+			q, _ = open(t, dir, new(receiver), c.options)
+			wait(t, q)
+			must(t, os.Rename(filepath.Join(kill(t, q, dir), "calls"), filepath.Join(stored, "calls")))
+
+			to := new(receiver)
+			q, _ = open(t, stored, to, c.options)
+			wait(t, q)
+			var got []int
+			for _, payload := range to.accepted {
+				got = append(got, slices.Index(all, payload))
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("%+v: got calls for %v, want %v", c.options, got, c.want)
+			}
+		})
+	}
+}

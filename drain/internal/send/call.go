@@ -73,10 +73,12 @@ func (c *call) Defer(index int, parkUntil time.Time) {
 	c.deferral.Store(&Deferral{Index: index, ParkUntil: parkUntil})
 }
 
-// HasKey reports whether a record has an order key. It may be called after the call has ended.
-func (c *call) HasKey(shard int, r *record.Record) bool {
-	router := c.sender.Router
-	return c.rule.Keyed() && router.Keys.IDOf(r, shard, router.StreamOf(r)) != 0
+// KeyOf returns the order key of a record, or "". It may be called after the call has ended.
+func (c *call) KeyOf(shard int, r *record.Record) string {
+	if !c.rule.Keyed() {
+		return ""
+	}
+	return c.sender.Router.Keys.Text(r, shard)
 }
 
 // IsOrdered reports whether the call's records must stay in order with those of other calls. A sink with several

@@ -16,7 +16,7 @@ const sharedPatience = 500 * time.Millisecond
 type monitor interface {
 	sinks.Monitor
 	Defer(index int, parkUntil time.Time)
-	HasKey(shard int, r *record.Record) bool
+	KeyOf(shard int, r *record.Record) string
 }
 
 // An attempt is one call of Deliver. One goroutine makes its calls in a row, since a goroutine for each record would

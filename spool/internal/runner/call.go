@@ -33,6 +33,8 @@ type call struct {
 
 func (c *call) id() record.ID { return c.records[0].ID }
 
+func (c *call) key() string { return c.attempt.drain.KeyOf(c.attempt.batch.Shard, &c.records[0]) }
+
 // lateAfter leaves a function that obeys its context the time to return.
 func (r *Runner) lateAfter() time.Duration {
 	return r.options.Timeout + min(r.options.Timeout/2, time.Second)
@@ -89,6 +91,7 @@ func (r *Runner) begin(c *call, now time.Time) bool {
 	c.job.collected = false
 	r.running++
 	if needsNote(&c.records[0]) {
+		r.repeatLaterLocked(c)
 		r.journal.put(id, note{state: running, deaths: r.journal.notes[id].deaths})
 	}
 	c.started = now
@@ -122,7 +125,7 @@ func (r *Runner) end(c *call, result sinks.Outcome) {
 		r.lastSuccess = c.started
 		isLate := isClosed(c.attempt.over) // the next attempt may come only after a restart
 		if isLate || needsNote(&c.records[0]) {
-			r.noteSuccessLocked(id)
+			r.noteSuccessLocked(c)
 		}
 	case wasAbandoned: // a newer call decides
 	case result.Verdict == sinks.Retry && r.ctx.Err() != nil: // the stop has caused it
@@ -165,7 +168,7 @@ func (r *Runner) isWatchedLocked(c *call) bool {
 }
 
 func (r *Runner) becameLate(c *call) {
-	hasKey := c.attempt.drain.HasKey(c.attempt.batch.Shard, &c.records[0])
+	hasKey := c.key() != ""
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.isWatchedLocked(c) {

@@ -12,8 +12,6 @@ const (
 	parkAfter  = 4
 	mostDeaths = 255
 
-	mostSuccesses = 4096 // 256 KiB of the journal
-
 	// The delay of a parked record grows fourfold between these bounds.
 	firstDelay   = 10 * time.Second
 	longestDelay = 6 * time.Hour
@@ -22,17 +20,6 @@ const (
 // needsNote reports whether a call for r is noted in the journal. A record that was appended in this run has killed no
 // process yet, and two writes would cost more than the rest of its delivery. Only its time has a monotonic reading.
 func needsNote(r *record.Record) bool { return r.Appended == r.Appended.Round(0) }
-
-// noteSuccessLocked keeps the last successes in the journal. A goroutine that the function has started can kill the
-// process after the call, and before the cursor is saved. The next start must not make that call again.
-func (r *Runner) noteSuccessLocked(id record.ID) {
-	r.journal.put(id, note{state: succeeded})
-	r.successes = append(r.successes, id)
-	if len(r.successes) > mostSuccesses {
-		r.journal.remove(r.successes[0])
-		r.successes = r.successes[1:]
-	}
-}
 
 // afterRestart counts the death that a running note shows. The delay begins now and not at the death, or a program that
 // starts only once a day would never get a run without the record.

@@ -36,6 +36,7 @@ type note struct {
 	state     state
 	deaths    int
 	notBefore time.Time
+	sequence  sequence // of a success
 }
 
 // A journal keeps notes in a file, which exists only while it is needed. It is never synced: a note need only outlive
@@ -147,6 +148,7 @@ func encodeEntry(id record.ID, n note) []byte {
 	entry[0] = journalVersion
 	entry[1] = byte(n.state)
 	entry[2] = byte(n.deaths)
+	binary.LittleEndian.PutUint32(entry[4:], uint32(n.sequence))
 	binary.LittleEndian.PutUint64(entry[8:], uint64(max(n.notBefore.UnixMilli(), 0)))
 	copy(entry[16:], id[:])
 	binary.LittleEndian.PutUint32(entry[checksumAt:], crc32.ChecksumIEEE(entry[:checksumAt]))
@@ -156,6 +158,7 @@ func encodeEntry(id record.ID, n note) []byte {
 func decodeEntry(entry []byte) (_ record.ID, n note, ok bool) {
 	n.state = state(entry[1])
 	n.deaths = int(entry[2])
+	n.sequence = sequence(binary.LittleEndian.Uint32(entry[4:]))
 	n.notBefore = time.UnixMilli(int64(binary.LittleEndian.Uint64(entry[8:])))
 	isIntact := binary.LittleEndian.Uint32(entry[checksumAt:]) == crc32.ChecksumIEEE(entry[:checksumAt])
 	isKnown := entry[0] == journalVersion && n.state >= running && n.state <= succeeded

@@ -28,9 +28,10 @@ func TestTheGoldenJournalIsReadAndDamageLosesOneNote(t *testing.T) {
 	must(t, err)
 	defer data.Close()
 	want := map[record.ID]note{
-		{1}: {running, 1, time.UnixMilli(0)},
-		{2}: {suspect, 5, time.UnixMilli(1_800_000_000_000)},
-		{3}: {succeeded, 0, time.UnixMilli(0)},
+		{1}: {running, 1, time.UnixMilli(0), unordered},
+		{2}: {suspect, 5, time.UnixMilli(1_800_000_000_000), unordered},
+		{3}: {succeeded, 0, time.UnixMilli(0), unordered},
+		{4}: {succeeded, 0, time.UnixMilli(0), 0x01020304},
 	}
 	wantNotes := func(stored []byte) {
 		t.Helper()
@@ -48,9 +49,9 @@ func TestTheGoldenJournalIsReadAndDamageLosesOneNote(t *testing.T) {
 		}
 	}
 
-	delete(want, record.ID{3})
+	delete(want, record.ID{4})
 	wantNotes(golden[:len(golden)-1])
-	for at := 2 * entryBytes; at < len(golden); at++ {
+	for at := 3 * entryBytes; at < len(golden); at++ {
 		damaged := bytes.Clone(golden)
 		damaged[at] ^= 1
 		wantNotes(damaged)
@@ -63,7 +64,7 @@ func TestTheDelayIsBounded(t *testing.T) {
 		{state: running, deaths: mostDeaths},
 		{state: suspect, deaths: mostDeaths, notBefore: now.AddDate(1, 0, 0)},
 	} {
-		if got := n.afterRestart(now); got != (note{suspect, mostDeaths, now.Add(longestDelay)}) {
+		if got := n.afterRestart(now); got != (note{suspect, mostDeaths, now.Add(longestDelay), unordered}) {
 			t.Errorf("%+v became %+v", n, got)
 		}
 	}

@@ -39,8 +39,9 @@ type Runner struct {
 	running   int                // calls; guarded by mu
 	abandoned int                // those of them without a slot; guarded by mu
 
-	successes   []record.ID // those in the journal, oldest first; guarded by mu
-	lastSuccess time.Time   // the start of the last call that has succeeded; guarded by mu
+	successes   []record.ID              // those in the journal, oldest first; guarded by mu
+	recalled    map[sequence][]record.ID // those from earlier runs; guarded by mu
+	lastSuccess time.Time                // the start of the last call that has succeeded; guarded by mu
 }
 
 // New returns a runner that is not yet open.
@@ -48,7 +49,7 @@ func New(function sinks.Func, o Options) *Runner {
 	r := &Runner{
 		function: function, options: o, slots: &slots{free: o.Concurrency},
 		stopping: make(chan struct{}), idle: make(chan struct{}), stopped: make(chan struct{}),
-		jobs: map[record.ID]*job{},
+		jobs: map[record.ID]*job{}, recalled: map[sequence][]record.ID{},
 	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -63,8 +64,7 @@ func (r *Runner) Open(data vfs.FS, isEmpty bool) {
 		case isEmpty:
 			r.journal.remove(id)
 		case n.state == succeeded:
-			r.jobs[id] = &job{result: sinks.Outcome{Verdict: sinks.Delivered}}
-			r.successes = append(r.successes, id)
+			r.recallSuccess(id, n.sequence)
 		default:
 			n = n.afterRestart(time.Now())
 			if r.needsPause(n) {
