@@ -61,3 +61,23 @@ func TestAnOutputThatHangsStopsNoCallerAndLosesNoLine(t *testing.T) {
 		}
 	})
 }
+
+func TestAReadThatIsAlwaysSlowBecomesCurrent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var v Value[int]
+		const slow = 2 * time.Second
+		for i, c := range []struct {
+			takes     time.Duration
+			isCurrent bool
+		}{{slow, false}, {slow, false}, {slow, true}, {slow, true}, {time.Hour, false}, {0, true}, {slow, false}} {
+			_, isCurrent := v.Get(func() int {
+				time.Sleep(c.takes)
+				return i
+			})
+			if isCurrent != c.isCurrent {
+				t.Errorf("read %d is current: %t", i, isCurrent)
+			}
+			time.Sleep(c.takes)
+		}
+	})
+}
