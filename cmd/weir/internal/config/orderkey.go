@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/kafkasink"
+	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -97,7 +98,11 @@ func (c *Config) orderKeySurprises(s *Sink) (all []string) {
 	if key == "" {
 		return nil
 	}
-	if s.Type == "weida" {
+	weida, isWeida := s.byType[s.Type].Options.(*weidasink.Options)
+	switch {
+	case isWeida && weida.SpreadOrdered && strings.Contains(weida.URL, ","):
+		all = append(all, name+" keeps no order across the hubs, because sink.weida.spread_ordered is set")
+	case isWeida:
 		all = append(all, fmt.Sprintf("%s keeps the order only as far as the hub or broker. A hub delivers out of "+
 			"order unless it has order_key = %q and one shard; a queue needs one consumer with max_unsettled = 1", name, key))
 	}

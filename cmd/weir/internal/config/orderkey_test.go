@@ -32,3 +32,21 @@ func TestAnOrderKeyIsCheckedAgainstItsSink(t *testing.T) {
 		}
 	}
 }
+
+func TestAnOrderKeyThatIsSpreadOverHubsGetsAHint(t *testing.T) {
+	const sink = "drain.order_key = '{.a}'\nsink.type = 'weida'\n[sink.weida]\n"
+	hub := "weida://sha256:" + strings.Repeat("a", 64) + "@127.0.0.1:1/"
+	one := "url = '" + hub + "a'\n"
+	two := "url = '" + hub + "a," + hub + "b'\n"
+	const spread = "spread_ordered = true"
+	for settings, want := range map[string]bool{two + spread: true, two: false, one + spread: false} {
+		cfg := mustLoadText(t, sink+settings)
+		var out strings.Builder
+		if err := cfg.PrintWarnings(&out, &cfg.Sink); err != nil {
+			t.Fatal(err)
+		}
+		if hints := out.String(); strings.Contains(hints, "keeps no order") != want || len(cfg.Warnings) > 0 {
+			t.Errorf("%s\nhas the hints %q, and the warnings %q", settings, hints, cfg.Warnings)
+		}
+	}
+}
