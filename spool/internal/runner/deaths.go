@@ -45,11 +45,13 @@ func delayAfter(deaths int) time.Duration {
 	return delay
 }
 
+const suspectRemedy = "call Close before each exit, and fix the function or return sinks.Permanent for this id"
+
 func logSuspect(log *slog.Logger, id record.ID, n note) {
 	switch {
 	case n.notBefore.After(time.Now()):
 		log.Error("the process keeps ending during the call for a record, so the record is parked",
-			"id", id.String(), "times", n.deaths, "until", n.notBefore.Round(time.Second))
+			"id", id.String(), "times", n.deaths, "until", n.notBefore.Round(time.Second), "remedy", suspectRemedy)
 	case n.deaths >= aloneAfter:
 		log.Warn("the process has ended during several calls for a record, so its next call runs alone",
 			"id", id.String(), "times", n.deaths)

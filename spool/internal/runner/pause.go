@@ -34,7 +34,8 @@ func (r *Runner) beginPause(id record.ID, n note) {
 	r.pause = &pause{id: id, note: n}
 	r.journal.put(id, note{state: suspect, deaths: n.deaths - 1})
 	r.options.Log.Error("the process keeps ending during the call for a record, so delivery is paused",
-		"id", id.String(), "times", n.deaths, "until", n.notBefore.Round(time.Second))
+		"id", id.String(), "times", n.deaths, "until", n.notBefore.Round(time.Second),
+		"remedy", suspectRemedy+"; or set Options.Timeout, so that later records may pass it")
 }
 
 // awaitPause reports whether calls may start. The attempt waits, because other keys could pass a deferred record.
