@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -136,6 +137,9 @@ func (r *Runner) Close(isEmpty bool) {
 		switch {
 		case isEmpty, isCollected:
 			r.journal.remove(id)
+		case n.state == succeeded && !slices.Contains(r.recalled[n.sequence], id):
+			// The cursor now has the earlier successes of its sequence, so none of them will be repeated.
+			r.journal.put(id, note{state: succeeded})
 		case n.state != running:
 		case n.deaths == 0:
 			r.journal.remove(id)
