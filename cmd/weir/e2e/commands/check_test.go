@@ -251,9 +251,13 @@ func startCases() []startCase {
 		"s3":         "bucket = 'records'\nendpoint = 'https://SERVER'\naccess_key = 'a'\nsecret_key_file = 'junk'",
 	} {
 		sink := fmt.Sprintf("drain.linger = '5m'\nsink.type = %q\n[sink.%[1]s]\n%s\nca_file = ", kind, settings)
+		ofJunk := refused
+		if kind == "http" {
+			ofJunk = refusedAnywhere
+		}
 		cases = append(cases,
 			startCase{name: kind + ": valid", config: sink + "'cert.pem'"},
-			startCase{name: kind + ": invalid CA", verdict: refused, mention: "sink." + kind, config: sink + "'junk'"})
+			startCase{name: kind + ": invalid CA", verdict: ofJunk, mention: "sink." + kind, config: sink + "'junk'"})
 		if kind != "http" { // the check needs its files for the sample request
 			cases = append(cases, startCase{
 				name: kind + ": no CA", verdict: refusedHere, mention: "no such file", config: sink + "'DIR/ca'",
