@@ -232,3 +232,23 @@ func TestHubsThatFillInTurnDoNotShareAnEdge(t *testing.T) {
 		e.wantSwitches(2)
 	})
 }
+
+// A hub that forwards to another asks for order until it has forwarded something.
+func TestAnIdleHubsRequestForOrderDoesNotKeepItIdle(t *testing.T) {
+	for idle := range 2 { // one of them is the home
+		simulate(t, func(s *simulation) {
+			hubs := []*hub{s.hub(), s.hub()}
+			hubs[idle].needsOrder.Store(true)
+			s.drain.BatchRecords = 10
+			records := len(s.edge(strings.Join(urlsOf(hubs), ","), 200_000, []int{100}))
+			s.awaitStored(records/10, hubs...)
+			hubs[idle].needsOrder.Store(hubs[idle].stored.Load() == 0)
+			s.awaitStored(records, hubs...)
+			for i, h := range hubs {
+				if got := int(h.stored.Load()); got < records/4 {
+					s.Errorf("hub %d got %d of %d records", i, got, records)
+				}
+			}
+		})
+	}
+}

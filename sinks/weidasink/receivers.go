@@ -281,7 +281,7 @@ func (all *receivers) finish(t *turn, a *answer, now time.Time) (res result) {
 	res.isFailing = r.awaitsCheck()
 	if a.hasStoredAny(t) {
 		all.measureLocked(r, t, now)
-		keepsOrder := t.home != nil && (t.isOrdered || all.needOrderLocked())
+		keepsOrder := t.home != nil && all.usesHomeLocked(t.isOrdered)
 		if keepsOrder && all.home.stored(r, t.home, now) {
 			res.formerHome = t.home.url
 		}
@@ -317,9 +317,18 @@ func (all *receivers) needOrder() bool {
 	return all.needOrderLocked()
 }
 
+// usesHomeLocked reports whether records keep to the home. Once that has confirmed, only its own request for order counts.
+// Another hub would get no batch in whose confirm it could withdraw its request.
 func (all *receivers) usesHomeLocked(isOrdered bool) bool {
-	needsOrder := isOrdered || all.needOrderLocked()
-	return needsOrder && !all.spreadsOrdered
+	switch home := all.home.current; {
+	case all.spreadsOrdered:
+		return false
+	case isOrdered:
+		return true
+	case home.hasConfirmed:
+		return home.needsOrder
+	}
+	return all.needOrderLocked()
 }
 
 func (all *receivers) needOrderLocked() bool {
