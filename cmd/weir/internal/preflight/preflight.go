@@ -14,6 +14,7 @@ package preflight
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 
@@ -78,12 +79,14 @@ type checker struct {
 
 	hasOtherUser bool // the data directory belongs to another user
 	hasRunHere   bool // weir has used the data directory; elsewhere, the files may only stand in for the daemon's
+	failsAnyway  bool // no sample request can be made, so excusing a file would only change the exit status
 	result       Result
 }
 
 // Run checks a valid configuration.
 func Run(cfg *config.Config) Result {
 	c := &checker{cfg: cfg, own: cfg.OwnFiles()}
+	c.failsAnyway = cfg.PrintSample(io.Discard) != nil
 	c.checkDataDir()
 	c.checkSinks()
 	c.checkSources()
@@ -105,8 +108,9 @@ func (c *checker) note(key string, o *obstacle) {
 	if key != "" {
 		err = fmt.Errorf("%s: %w", key, err)
 	}
+	judgesFiles := c.hasRunHere || c.failsAnyway
 	switch {
-	case o.cause == settings, o.cause == thisMachine && c.hasRunHere:
+	case o.cause == settings, o.cause == thisMachine && judgesFiles:
 		c.result.Certain = append(c.result.Certain, err)
 	case o.cause == thisUser && c.hasOtherUser:
 		c.result.OfOtherUser = append(c.result.OfOtherUser, err)
