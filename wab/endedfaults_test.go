@@ -54,7 +54,7 @@ func TestAReadFaultEndsOnceNobodyNeedsTheRecords(t *testing.T) {
 		synctest.Wait()
 		inj.Add(vfstest.Fault{Kinds: vfstest.OpenRead | vfstest.ReadAt, Err: syscall.EIO})
 		search := s.NewReader(from)
-		if _, err := search.Next(nil, 1, 1<<20, wab.Position{}); err == nil || len(s.Stats().Faults) == 0 {
+		if _, err := search.Next(nil, 1, 1<<20, wab.Position{}); err == nil || s.Stats().Failures["read"] == 0 {
 			t.Fatalf("the read has not failed: %v", err)
 		}
 		search.Close()
