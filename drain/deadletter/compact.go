@@ -26,7 +26,8 @@ func (s *Store) Compact(ctx context.Context) error {
 	defer func() { <-s.writeLock }()
 	unverified := s.verifyLocked()
 	s.compactLocked()
-	return errors.Join(unverified, s.Stats().CleanError, s.resizeReserveLocked(s.reserveFor(nil)))
+	unflagged := s.updateWaitFlagLocked()
+	return errors.Join(unverified, unflagged, s.Stats().CleanError, s.resizeReserveLocked(s.reserveFor(nil)))
 }
 
 // compactLocked reclaims space from the oldest files, and keeps the outcome for Stats. The caller holds writeLock.

@@ -127,6 +127,9 @@ type Store struct {
 	copyAt    time.Time
 	copyPause time.Duration
 	listAt    time.Time // when to compare the files with the directory
+	waitFlag  waitFlag
+
+	waitedAtOpen bool // Open has found waiting letters, or a sign of them
 
 	mu         sync.Mutex // never held during I/O
 	closed     bool
@@ -199,7 +202,9 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if s.total[Requeued].Letters > 0 {
 		s.version = 1
 	}
+	s.waitedAtOpen = s.waitFlag != flagAbsent || s.reserved > 0 || s.hasWaitingLocked()
 	if !opts.ReadOnly {
+		_ = s.updateWaitFlagLocked() // Compact tries again, and reports the error
 		s.renewReserve()
 	}
 	return s, nil
@@ -220,6 +225,7 @@ func (s *Store) Close() error {
 	s.mu.Unlock()
 	err := s.closeOutputLocked()
 	if err == nil && !s.opts.ReadOnly {
+		_ = s.updateWaitFlagLocked() // Open tries again
 		err = s.removeEmptyLocked()
 	}
 	return errors.Join(err, s.release())

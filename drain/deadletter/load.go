@@ -42,6 +42,9 @@ func (s *Store) loadOnce() error {
 		if e.Name == reserveName {
 			s.reserved = e.Size
 		}
+		if e.Name == waitFlagName {
+			s.waitFlag = flagUnsynced
+		}
 		if exact && e.Mode.IsRegular() {
 			s.files = append(s.files, &file{number: number, name: e.Name, size: e.Size})
 		}

@@ -110,6 +110,12 @@ func (s *Store) Refused(ctx context.Context, letters ...Letter) error {
 // addAllLocked writes letters in one or more groups, enforcing MaxBytes if capped is set. The
 // caller holds writeLock.
 func (s *Store) addAllLocked(letters []*Letter, capped bool, where space) error {
+	if slices.ContainsFunc(letters, func(l *Letter) bool { return l.Kind() != Dead }) {
+		// A letter that fails again must be written even on a full disk.
+		if err := s.raiseWaitFlagLocked(); err != nil && where == onlyFreeSpace {
+			return err
+		}
+	}
 	for len(letters) > 0 {
 		n, bytes := 0, int64(0)
 		for n < len(letters) && (n == 0 || bytes+letterBytes(letters[n]) <= s.fileBytes) {

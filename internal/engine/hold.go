@@ -27,21 +27,30 @@ const anyQueue = ""
 // unreadQueues has the DLQs that Open could not read whole, by their sinks. Open owns it, and then retryUnread.
 type unreadQueues struct {
 	unopened map[string]error
-	locked   map[string][]uint32 // the ids of the missing keys
+	locked   map[string]lockedQueue
 	deadline time.Time
 }
 
+// lockedQueue is a DLQ that needs missing keys.
+type lockedQueue struct {
+	keys           []uint32 // their ids
+	mayHideWaiting bool     // otherwise they hide only dead letters, which hold nothing
+}
+
 // noteMissingKeys finds the missing keys of a DLQ that has just been opened.
-func (e *Engine) noteMissingKeys(sink string) {
+func (e *Engine) noteMissingKeys(q Queue) {
 	missing := e.opts.WAL.Codec.Missing()
 	if len(missing) == 0 {
 		return
 	}
 	uses := datadir.Uses{}
-	if uses.AddDir(e.data, datadir.DeadLetterDir(sink), e.opts.WAL.Codec, datadir.Whole) != nil {
-		e.unread.locked[sink] = slices.Sorted(maps.Keys(missing)) // it may need any of them
-	} else if len(uses) > 0 {
-		e.unread.locked[sink] = uses.IDs()
+	err := uses.AddDir(e.data, datadir.DeadLetterDir(q.Name), e.opts.WAL.Codec, datadir.Whole)
+	keys := uses.IDs()
+	if err != nil {
+		keys = slices.Sorted(maps.Keys(missing)) // it may need any of them
+	}
+	if len(keys) > 0 {
+		e.unread.locked[q.Name] = lockedQueue{keys: keys, mayHideWaiting: q.Letters.MayHideWaiting()}
 	}
 }
 
@@ -71,10 +80,10 @@ func (e *Engine) retryUnread(ctx context.Context, opened func(Queue)) {
 
 // unlock reads a locked DLQ again if all its keys are back. It reports whether its records are now with their sinks.
 func (e *Engine) unlock(ctx context.Context, q Queue) bool {
-	keys, isLocked := e.unread.locked[q.Name]
+	locked, isLocked := e.unread.locked[q.Name]
 	missing := e.opts.WAL.Codec.Missing()
 	isMissing := func(id uint32) bool { return !missing[id].IsZero() }
-	if !isLocked || slices.ContainsFunc(keys, isMissing) || e.reread(q) != nil {
+	if !isLocked || slices.ContainsFunc(locked.keys, isMissing) || e.reread(q) != nil {
 		return false
 	}
 	keepsRecords := e.deliveryOf(q.Name) != nil || e.isHeld
@@ -105,7 +114,8 @@ func (e *Engine) whyUnread(d *Delivery) string {
 		"which %s. After wab.read_timeout, weir goes on with later records"
 	for _, name := range slices.Sorted(maps.Keys(e.unread.locked)) {
 		isRemoved := e.deliveryOf(name) == nil
-		if name == d.Name || isRemoved || d.Account.AwaitsBackfill() {
+		mayBeForIt := name == d.Name || isRemoved || d.Account.AwaitsBackfill()
+		if mayBeForIt && e.unread.locked[name].mayHideWaiting {
 			return fmt.Sprintf(format, name, "need a missing encryption key. Restore the key")
 		}
 	}

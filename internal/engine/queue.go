@@ -59,8 +59,9 @@ func (e *Engine) openQueue(sink string) (Queue, error) {
 	if err != nil {
 		return Queue{}, err
 	}
-	e.noteMissingKeys(sink)
-	return Queue{Name: sink, Letters: letters}, nil
+	q := Queue{Name: sink, Letters: letters}
+	e.noteMissingKeys(q)
+	return q, nil
 }
 
 func (e *Engine) makeQueueDir(dir string) error {

@@ -61,6 +61,32 @@ func TestAMissingKeyHoldsAnOrderedSinkUntilTheTimeout(t *testing.T) {
 	}
 }
 
+func TestAMissingKeyThatOnlyADeadLetterNeedsHoldsNothing(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.addKey()
+		p := w.newEndpoint(drain.Options{OrderKey: "{.key}", BatchRecords: 1}, sinks.Abilities{OneByOne: true})
+		p.refuses[0] = 400
+		w.configure(p)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 10)))
+		for key := 11; w.letters(deadletter.Dead) == 0; key++ { // it dies once others have been accepted
+			w.must(w.push(w.newEvents(0, key)))
+			time.Sleep(10 * time.Second)
+		}
+		w.must(w.stop())
+		w.addKey()
+		w.lacksKeys = true
+		w.must(w.start())
+		later := w.newEvents(0, 0)
+		w.must(w.push(later))
+		time.Sleep(time.Second)
+		if !w.hasArrived(p, later[0]) {
+			w.t.Errorf("the later record has not arrived; the hold: %q", w.engine.Deliveries[0].Hold())
+		}
+		w.settle()
+	})
+}
+
 func TestRecordsComeBackFromTheQuarantineWithTheirKey(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.addKey()
@@ -149,6 +175,20 @@ func TestTheDefaultLimitFollowsFreedSpace(t *testing.T) {
 		time.Sleep(time.Minute)
 		if limit := w.engine.WAL.MaxBytes(); limit != free {
 			w.t.Errorf("a configured limit has become %d", limit)
+		}
+	})
+}
+
+// As in 1.6.0: other programs may need the space that becomes free.
+func TestTheDefaultLimitStaysAfterAStartWithRoom(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.disk.SetFree(1 << 30)
+		running(w)
+		first := w.engine.WAL.MaxBytes()
+		w.disk.SetFree(2 << 30)
+		time.Sleep(time.Minute)
+		if limit := w.engine.WAL.MaxBytes(); limit != first {
+			w.t.Errorf("the limit has gone from %d to %d", first, limit)
 		}
 	})
 }

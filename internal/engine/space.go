@@ -27,9 +27,21 @@ func (e *Engine) applyLimitsLocked() {
 	}
 }
 
+func (e *Engine) isNearlyFull() bool {
+	disk := budget.Disk{LogBytes: e.WAL.UsedBytes(), MinFreeBytes: e.minFreeBytes()}
+	disk.Free, disk.Total, _ = e.data.Space() // a failure counts as no space, so the limit is computed again
+	return disk.IsNearlyFull()
+}
+
+func (e *Engine) minFreeBytes() int64 { return cmp.Or(e.minFree.Load(), wab.Defaults().MinFreeBytes) }
+
 // followFreedSpace raises the default limit of the WAL, which is a share of the available space. After a start on a
-// full disk, the WAL would otherwise refuse records however much space becomes free.
+// nearly full disk, the WAL would otherwise refuse records however much space becomes free. After any other start, that
+// space is left to other programs.
 func (e *Engine) followFreedSpace(ctx context.Context) {
+	if !e.startedNearlyFull {
+		return
+	}
 	for most := int64(0); beat.Sleep(ctx, beat.Delay(0)); {
 		if !e.limitCanRise() { // spares an idle process the system calls
 			continue
@@ -54,7 +66,7 @@ func (e *Engine) limitCanRise() bool {
 // RoomOnDisk returns how many more bytes of Blocked or Spilled records the file system has room for.
 func (e *Engine) RoomOnDisk(kind deadletter.Kind) int64 {
 	disk := budget.Disk{MaxBytes: e.WAL.MaxBytes(), LogBytes: e.WAL.UsedBytes()}
-	disk.MinFreeBytes = cmp.Or(e.minFree.Load(), wab.Defaults().MinFreeBytes)
+	disk.MinFreeBytes = e.minFreeBytes()
 	largest := budget.MaxSegmentBytes(disk.MaxBytes, len(e.WAL.Writable()))
 	disk.SegmentBytes = min(cmp.Or(e.opts.WAL.SegmentBytes, wab.Defaults().SegmentBytes), largest)
 	disk.RetainedBytes, _ = e.WAL.Retained()

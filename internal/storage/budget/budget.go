@@ -41,3 +41,11 @@ func (d Disk) ForRetained() int64 {
 	reserve := max(forLog, min(d.Total/reserveShare, maxReserveBytes))
 	return min(allowed, d.RetainedBytes+d.Free-reserve)
 }
+
+// IsNearlyFull reports whether so little space is available that a default limit from it would be an accident.
+func (d Disk) IsNearlyFull() bool {
+	const leastRoom, leastShare = 256 << 20, 4
+	hasLittleRoom := d.Free-max(d.MinFreeBytes, 0) < leastRoom
+	hasSmallShare := d.Free+d.LogBytes < d.Total/leastShare
+	return hasLittleRoom || hasSmallShare
+}

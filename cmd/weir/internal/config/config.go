@@ -198,7 +198,7 @@ func (w *WAB) declare(s *setting.Section) {
 	s.Size("group_bytes", &w.GroupBytes, def.GroupBytes,
 		"Maximum bytes per group commit (one fdatasync).").Between(1, wab.MaxGroupBytes)
 	s.Size("max_bytes", &w.MaxBytes, 0, "Hard limit on the WAL's disk usage, at which pushes are refused. 0: the "+
-		"smaller of 10 GiB and 80 % of the most space available so far (free, or already used by the WAL).").
+		"smaller of 10 GiB and 80 % of the space available at startup (free, or used by the WAL and the DLQs).").
 		Reloads()
 	s.Size("min_free_bytes", &w.MinFreeBytes, def.MinFreeBytes,
 		"Pushes are refused while the file system has less free space than this. 0: no limit.").Reloads()
