@@ -33,6 +33,9 @@ DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|RequestsInFlightFollowTheEndpoint|Sl
 DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ARefusedRecordIsNotResentInAStorm|AnOutageParksNoSpilledRecord
 DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ASpillKeepsToTheRoomThatItIsGiven|AStuckKeyHoldsBackOnlyItself
 DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|FreshFirstStaysWithinALimitThatSufficesWithoutIt|TryingOnArrival.*
+DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ASlowHandler.*|KeysShareTheQuotaOfTheirSink|Traces
+DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|NewRecordsGoBeforeTheBacklog|ALargeRequeueThatFailsAgain
+DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ARefusedStreamDoesNotHoldUpTheOthers
 CLUSTER := ./weida/cluster/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.

@@ -65,10 +65,13 @@ func (r *fleetRun) after(d time.Duration, do func()) {
 }
 
 func (r *fleetRun) atRandom(perSecond float64, do func()) {
-	r.after(scaled(time.Second, r.random.ExpFloat64()/perSecond), func() {
+	pause := func() time.Duration { return scaled(time.Second, r.random.ExpFloat64()/perSecond) }
+	var repeat func() // one closure for all events, of which a history has millions
+	repeat = func() {
 		do()
-		r.atRandom(perSecond, do)
-	})
+		r.after(pause(), repeat)
+	}
+	r.after(pause(), repeat)
 }
 
 func (r *fleetRun) during(incident time.Duration) bool {
