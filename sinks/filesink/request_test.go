@@ -67,6 +67,7 @@ func TestALineHasNoCredentials(t *testing.T) {
 	}
 	for value, want := range map[string]string{
 		"/in?token=s3":                       "/in",
+		"/in?utm_source=a&t=s3":              "/in",
 		"/in?s3":                             "/in",
 		"/in?id=" + jwt:                      "/in",
 		`/in?a=1,2;b={"c":3}&d=/e?f&g=s3`:    "/in",
@@ -87,6 +88,7 @@ func TestALineHasNoCredentials(t *testing.T) {
 		"X-Goog-Resource-Uri": "https://example.com/events?alt=json", "User-Agent": "Bot/1 (+https://example.com/?p=bot)",
 		"Content-Type": "application/json; v=1", "Sec-Ch-Ua-Mobile": "?0", "X-Subject": "Why? Yes/no?", "X-Empty": "",
 		"X-Shopify-Shop-Domain": "a.myshopify.com", "X-Plan": "Basic plan", "X-Amzn-Trace-Id": "Root=1-2-3",
+		"Referer":    "https://example.com/?utm_source=mail&utm_campaign=new%20year",
 		"X-Query-Id": "7", "X-Claim-Id": "7", "X-Forwarded-User-Agent": "curl", "Baggage": "sentry-public_key=1,key=2",
 		"Remote-User": "ann", "X-Forwarded-User": "ann", "Remote-Groups": "admins", "Tailscale-User-Login": "ann@github",
 		"X-Search-Query": "red shoes", "X-Job-Args": "--all",

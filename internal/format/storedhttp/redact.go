@@ -42,6 +42,8 @@ var (
 	// urlQuery matches the query of a URL or a path, also in percent-encoding. The groups are the character before it,
 	// and what ends the URL in a list.
 	urlQuery = regexp.MustCompile(`(\S)(?:\?|%3[Ff])\S+?([>"]?[,;]?(?:\s|$))`)
+	// campaignURL matches a URL whose query has only the tags of web analytics.
+	campaignURL = regexp.MustCompile(`^[^?@%\s]+\?(?:(?:utm_[a-z_]+|gclid|fbclid|msclkid)=[\w.+%-]*(?:&|$))+$`)
 	// urlUser matches the user and password in a URL.
 	urlUser = regexp.MustCompile(`://[^\s/]*@`)
 )
@@ -64,7 +66,8 @@ func Redact(header http.Header, name, target string) []string {
 	_, query, _ := strings.Cut(target, "?")
 	var kept []string
 	for _, value := range header[name] {
-		if !describesEvent {
+		namesCampaign := lower == "referer" && campaignURL.MatchString(value)
+		if !describesEvent && !namesCampaign {
 			value = trimURLs(value)
 		}
 		repeatsQuery := value == query && strings.Contains(query, "=")
