@@ -178,6 +178,7 @@ func TestBodiesStayOnDisk(t *testing.T) {
 		heap := func() int64 {
 			synctest.Wait()
 			runtime.GC()
+			runtime.GC() // the first leaves the pools' unused buffers, whose number depends on the scheduling
 			var m runtime.MemStats
 			runtime.ReadMemStats(&m)
 			return int64(m.HeapAlloc)
