@@ -129,7 +129,7 @@ type Store struct {
 	listAt    time.Time // when to compare the files with the directory
 	waitFlag  waitFlag
 
-	waitedAtOpen bool // Open has found waiting letters, or a sign of them
+	waitedFrom uint64 // Open has found no sign of waiting letters in the files before this one
 
 	mu         sync.Mutex // never held during I/O
 	closed     bool
@@ -202,7 +202,7 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if s.total[Requeued].Letters > 0 {
 		s.version = 1
 	}
-	s.waitedAtOpen = s.waitFlag != flagAbsent || s.reserved > 0 || s.hasWaitingLocked()
+	s.findWaitingFiles()
 	if !opts.ReadOnly {
 		_ = s.updateWaitFlagLocked() // Compact tries again, and reports the error
 		s.renewReserve()

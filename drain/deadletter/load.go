@@ -31,6 +31,7 @@ func (s *Store) load() error {
 func (s *Store) loadOnce() error {
 	s.index, s.files, s.damages = map[key]entry{}, nil, 0
 	s.total = amounts{}
+	s.waitFlag = waitFlag{from: noFile}
 	s.byShard = map[int32]*amounts{}
 	entries, err := s.fs.ReadDir(".")
 	if err != nil {
@@ -42,9 +43,7 @@ func (s *Store) loadOnce() error {
 		if e.Name == reserveName {
 			s.reserved = e.Size
 		}
-		if e.Name == waitFlagName {
-			s.waitFlag = flagUnsynced
-		}
+		s.noteWaitFlag(e.Name)
 		if exact && e.Mode.IsRegular() {
 			s.files = append(s.files, &file{number: number, name: e.Name, size: e.Size})
 		}

@@ -62,7 +62,7 @@ func TestTheReserveOfAnEarlierReleaseStandsForTheFlag(t *testing.T) {
 	s := openStore(t, disk, keyed(t, 1))
 	add(t, s, letter(0, 100).As(Spilled))
 	closeStore(t, s)
-	if err := disk.Remove(waitFlagName); err != nil {
+	if err := disk.Remove(s.waitFlag.name()); err != nil {
 		t.Fatal(err)
 	}
 	wantHidden(t, disk, true)
@@ -93,5 +93,20 @@ func TestGoldenWaitFlag(t *testing.T) {
 	defer closeStore(t, s)
 	if n := s.Stats().Of(Spilled).Letters; n != 1 || s.MayHideWaiting() {
 		t.Errorf("with the key: %d spilled letters, and MayHideWaiting is %t", n, s.MayHideWaiting())
+	}
+}
+
+func TestALetterThatWaitsUnderANewKeyHidesNoneUnderALostKey(t *testing.T) {
+	for name, next := range map[string]Options{"a new key": keyed(t, 2), "no key": {}} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfstest.NewDisk()
+			s := openStore(t, disk, keyed(t, 1))
+			add(t, s, letter(0, 100))
+			closeStore(t, s)
+			s = openStore(t, disk, next)
+			add(t, s, letter(1, 100).As(Failed))
+			closeStore(t, s)
+			wantHidden(t, disk, false)
+		})
 	}
 }

@@ -64,7 +64,7 @@ func Patterns() []string {
 		"source-weida-*", "sink-file-"+strings.Repeat("[0-9a-f]", 16)+"*",
 		"other-sink", "history", "calls", "replay-*.resume")
 	for _, queue := range []string{"deadletter/", "deadletter.*/", "deadletter/dropped/", "deadletter.*/dropped/"} {
-		patterns = append(patterns, queue, queue+"LOCK", queue+"letters_*", queue+"reserve", queue+"waiting")
+		patterns = append(patterns, queue, queue+"LOCK", queue+"letters_*", queue+"reserve", queue+"waiting_*")
 	}
 	return patterns
 }
