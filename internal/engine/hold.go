@@ -133,7 +133,7 @@ func (e *Engine) backfill(ctx context.Context, d *Delivery) string {
 	}
 	var origins []account.Origin
 	for _, q := range e.Removed() {
-		origins = append(origins, account.Origin{Letters: q.Letters})
+		origins = append(origins, account.Origin{Letters: q.Letters, IsRemoved: true})
 	}
 	for _, other := range e.Deliveries {
 		if other != d {

@@ -216,3 +216,32 @@ func TestGainingASourceWithoutTheKeyCountsNoRecordTwice(t *testing.T) {
 		}
 	})
 }
+
+// The other sink has delivered a later record of the key, so a copy would leave the added sink with a stale value.
+func TestAnAddedSinkGetsNoCopyOfWhatAnUnorderedSinkHasParked(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		old := w.newEndpoint(drain.Options{BatchRecords: 1}, sinks.Abilities{OneByOne: true})
+		old.refuses[0] = 500
+		w.configure(old)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 10, 10)))
+		for key := 11; w.letters(deadletter.Failed) == 0; key++ { // it is parked once others have been accepted
+			w.must(w.push(w.newEvents(0, key)))
+			time.Sleep(10 * time.Second)
+		}
+		w.must(w.stop())
+
+		added := w.orderedEndpoint()
+		w.configure(old, added)
+		w.must(w.start())
+		time.Sleep(time.Minute)
+		if w.hasArrived(added, w.events[0]) {
+			w.t.Error("the added sink has the parked record")
+		}
+		removeAllButLast(w)
+		w.settle()
+		if !w.hasArrived(added, w.events[0]) {
+			w.t.Error("the removed sink has left its record to nobody")
+		}
+	})
+}

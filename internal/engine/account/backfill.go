@@ -18,6 +18,9 @@ import (
 //	failed                                as requeued
 //	dead                                  as requeued, if it holds back its key at both sinks
 //
+// A sink without an order delivers later records ahead of a failed or requeued one. Its letters of those kinds are not
+// copied, because the copy could be the last record that its key gets.
+//
 // The tally has the state of each source, so a crash only repeats the copy:
 //
 //	Gained       the backfill is due
@@ -26,8 +29,9 @@ import (
 
 // Origin is the DLQ of another sink.
 type Origin struct {
-	Letters *deadletter.Store
-	Options drain.Options // zero if the sink is gone
+	Letters   *deadletter.Store
+	Options   drain.Options // zero if the sink is removed
+	IsRemoved bool
 }
 
 // KeepsOrder reports whether a sink must have earlier letters before it sends later records.
@@ -70,13 +74,12 @@ func (h *Successor) Lacks(l *deadletter.Letter) bool {
 type backfill struct {
 	to         *Successor
 	copied     int
-	left       map[int]tally.Ranges // the dead letters that were not copied, by shard
+	left       map[int]tally.Ranges // the letters that were not copied, by shard
 	isComplete bool                 // no other letter can have been missed
 }
 
 func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 	own := b.to.account
-	copiesDead := b.to.deadBlocksKey && deadBlocksKey(from.Options)
 	if from.Letters.Stats().Damages > 0 { // a later start may be able to read more
 		b.isComplete = false
 	}
@@ -91,7 +94,7 @@ func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 			return err
 		case !b.to.Lacks(&l), own.opts.Letters.Has(l.ID):
 			continue
-		case l.Kind() == deadletter.Dead && !copiesDead:
+		case !b.copies(l.Kind(), from):
 			shard, pos, _ := b.to.places.Of(&l.Coordinate)
 			b.left[shard] = append(b.left[shard], tally.Run(pos, 1))
 			continue
@@ -110,6 +113,17 @@ func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 		bytes = 0
 	}
 	return b.store(ctx, chunk)
+}
+
+func (b *backfill) copies(kind deadletter.Kind, from Origin) bool {
+	switch kind {
+	case deadletter.Dead:
+		return b.to.deadBlocksKey && deadBlocksKey(from.Options)
+	case deadletter.Failed, deadletter.Requeued:
+		return from.IsRemoved || KeepsOrder(from.Options)
+	default:
+		return true
+	}
 }
 
 func (b *backfill) store(ctx context.Context, chunk []deadletter.Letter) error {
