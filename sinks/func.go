@@ -26,7 +26,7 @@ const funcConcurrency = 16
 //
 // The function must return once ctx is done. By default, that is after a minute, or about five seconds after delivery
 // is told to stop. It must not change r.Payload, or keep it after it has returned. A crash can repeat a call, with the
-// same r.ID. Package spool also gives ctx a deadline, and waits for the result of a call that ignores it.
+// same r.ID. Package spool can give ctx a deadline, and waits for the result of a call that ignores it.
 type Func func(ctx context.Context, r record.Record) error
 
 // Permanent returns an error with which a Func rejects its record, because no retry can succeed. It may be wrapped

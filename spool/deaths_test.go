@@ -90,6 +90,58 @@ func TestACallThatOutlastsCloseIsNoDeath(t *testing.T) {
 	})
 }
 
+// A cron job exits at once if Wait fails, as it does in each run while the endpoint hangs.
+func TestAnExitAfterAFailedWaitDelaysNoRecord(t *testing.T) {
+	testtier.Extended(t)
+	for _, o := range []spool.Options{{}, {OrderKey: "{.key}"}, {Concurrency: 1}} {
+		inBubble(t, func(t *testing.T, dir string) {
+			hangs := scripted(func(ctx context.Context, _, _ int) error { return timeOut(ctx) })
+			all := numbered(10)
+			for _, payload := range all {
+				q, _ := open(t, dir, &hangs.receiver, o)
+				push(t, q, payload)
+				waitInVain(t, q, 30*time.Second)
+				dir = kill(t, q, dir)
+				time.Sleep(5 * time.Minute)
+			}
+
+			to := new(receiver)
+			q, _ := open(t, dir, to, o)
+			time.Sleep(time.Second)
+			wantStats(t, q, spool.Stats{Delivered: int64(len(all))})
+		})
+	}
+}
+
+func TestAProgramThatPollsWithWaitStillIsolatesARecord(t *testing.T) {
+	testtier.Extended(t)
+	inBubble(t, func(t *testing.T, dir string) {
+		hangs := scripted(func(ctx context.Context, _, _ int) error { return timeOut(ctx) })
+		for deaths := range 5 {
+			q, log := open(t, dir, &hangs.receiver, spool.Options{})
+			if deaths == 0 {
+				push(t, q, numbered(1)...)
+			}
+			for range 50 {
+				waitInVain(t, q, 100*time.Millisecond)
+			}
+			if isParked := strings.Contains(log.String(), "keeps ending"); isParked != (deaths == 4) {
+				t.Errorf("after %d deaths, the log output is %s", deaths, log)
+			}
+			dir = kill(t, q, dir)
+		}
+	})
+}
+
+func waitInVain(t *testing.T, q *spool.Queue, limit time.Duration) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	if q.Wait(ctx) == nil {
+		t.Fatal("no record waits")
+	}
+}
+
 // A goroutine that the function has started can kill the process before the cursor is saved, at every start.
 func TestACallThatSucceedsJustBeforeADeathIsNotRepeatedForever(t *testing.T) {
 	inBubble(t, func(t *testing.T, dir string) {

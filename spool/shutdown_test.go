@@ -102,12 +102,12 @@ func TestAParkedCallThatSucceedsDuringCloseIsNotRepeated(t *testing.T) {
 }
 
 func TestTimeoutIsTheDeadlineOfACall(t *testing.T) {
-	for timeout, want := range map[time.Duration]time.Duration{0: time.Minute, time.Hour: time.Hour} {
+	for _, timeout := range []time.Duration{time.Minute, time.Hour} {
 		useAll := func(ctx context.Context, _ record.Record) error {
-			if deadline, _ := ctx.Deadline(); time.Until(deadline) != want {
-				t.Errorf("the deadline is in %v, want %v", time.Until(deadline), want)
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) != timeout {
+				t.Errorf("the deadline is in %v, want %v", time.Until(deadline), timeout)
 			}
-			time.Sleep(want - time.Second)
+			time.Sleep(timeout - time.Second)
 			return ctx.Err()
 		}
 		for _, sink := range bothKinds(useAll) {
@@ -116,11 +116,36 @@ func TestTimeoutIsTheDeadlineOfACall(t *testing.T) {
 				must(t, err)
 				defer q.Close()
 				push(t, q, "a")
-				time.Sleep(want)
+				time.Sleep(timeout)
 				wantStats(t, q, spool.Stats{Delivered: 1})
 			})
 		}
 	}
+}
+
+// As in 1.6.0: a function may retry only after Canceled, or set its own deadline only if there is none.
+func TestWithoutATimeoutACallIsCanceledAfterAMinute(t *testing.T) {
+	inBubble(t, func(t *testing.T, dir string) {
+		calls := make(chan context.Context, 1)
+		to := scripted(func(ctx context.Context, _, _ int) error {
+			<-ctx.Done()
+			calls <- ctx
+			return nil
+		})
+		q, _ := open(t, dir, &to.receiver, spool.Options{})
+		began := time.Now()
+		push(t, q, numbered(1)...)
+		ctx := <-calls
+		if took := time.Since(began); took.Round(time.Second) != time.Minute {
+			t.Errorf("the context has ended after %v", took)
+		}
+		if deadline, ok := ctx.Deadline(); ok {
+			t.Errorf("the context has the deadline %v", deadline)
+		}
+		if ctx.Err() != context.Canceled || !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+			t.Errorf("the error is %v, and its cause %v", ctx.Err(), context.Cause(ctx))
+		}
+	})
 }
 
 func TestASecondOpenGetsErrLocked(t *testing.T) {

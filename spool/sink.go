@@ -27,7 +27,8 @@ func newQueueSink(sink sinks.Sink, o Options, disk *storage) queueSink {
 	case isFunc:
 		s.runner = runner.New(function, runner.Options{
 			Concurrency: cmp.Or(o.Concurrency, s.able.MaxRequests), Timeout: cmp.Or(o.Timeout, time.Minute), Log: disk.log,
-			MayPassSuspects: o.Timeout != 0, // programs that predate that option rely on the order
+			// Programs that predate Options.Timeout rely on the order, and on a context that ends with Canceled.
+			MayPassSuspects: o.Timeout != 0, ShowsDeadline: o.Timeout != 0,
 		})
 		s.able = s.runner.Abilities()
 	case o.Concurrency == 0:

@@ -60,9 +60,10 @@ type Options struct {
 	Concurrency int
 	// Logger gets the log output; default slog.Default. Repeated lines are left out.
 	Logger *slog.Logger
-	// Timeout sets the deadline of each call's context; default 1 minute. If a sinks.Func returns later, its result
-	// still counts. Until then the call counts toward Concurrency, its key waits, and its record is not called again.
-	// Only a record without a key is called again, after ten times Timeout, unless Concurrency is 1.
+	// Timeout sets the deadline of each call's context. Without it, the context of a sinks.Func has no deadline, and is
+	// canceled after 1 minute. If the function returns later, its result still counts. Until then the call counts
+	// toward Concurrency, its key waits, and its record is not called again. Only a record without a key is called
+	// again, after ten times Timeout, unless Concurrency is 1.
 	//
 	// With Concurrency 1, a record during whose calls the process keeps ending blocks the others. If Timeout is set, it
 	// counts as failing after five such calls, and they pass it.
@@ -224,6 +225,7 @@ func (q *Queue) Wait(ctx context.Context) error {
 				return ErrClosed
 			}
 		case <-ctx.Done():
+			q.delivery.expectExit()
 			return q.stillWaiting(ctx.Err())
 		}
 	}

@@ -59,7 +59,7 @@ func (r *Runner) run(c *call, d *deadline) {
 		return
 	}
 	defer r.slots.advance(&c.slot, released)
-	d.renew(r.ctx, r.options.Timeout)
+	d.renew(r.ctx, &r.options)
 	if !r.begin(c, d.from) {
 		return
 	}

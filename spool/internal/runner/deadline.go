@@ -2,8 +2,11 @@ package runner
 
 import (
 	"context"
+	"fmt"
 	"time"
 )
+
+var errTimedOut = fmt.Errorf("the call has reached its timeout: %w", context.DeadlineExceeded)
 
 // A deadline is the context for the calls of one attempt. Those that start within a millisecond share it, because its
 // timer costs more than a fast function.
@@ -14,13 +17,27 @@ type deadline struct {
 }
 
 // renew prepares ctx for a call that starts now.
-func (d *deadline) renew(parent context.Context, timeout time.Duration) {
-	if d.ctx != nil && time.Since(d.from) < min(time.Millisecond, timeout/1000) {
+func (d *deadline) renew(parent context.Context, o *Options) {
+	if d.ctx != nil && time.Since(d.from) < min(time.Millisecond, o.Timeout/1000) {
 		return
 	}
 	d.release()
 	d.from = time.Now()
-	d.ctx, d.cancel = context.WithDeadline(parent, d.from.Add(timeout))
+	if o.ShowsDeadline {
+		d.ctx, d.cancel = context.WithDeadline(parent, d.from.Add(o.Timeout))
+	} else {
+		d.ctx, d.cancel = withCancelAfter(parent, o.Timeout)
+	}
+}
+
+// withCancelAfter is like context.WithTimeout, but the context has no deadline, and its error is Canceled.
+func withCancelAfter(parent context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	timer := time.AfterFunc(timeout, func() { cancel(errTimedOut) })
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
 func (d *deadline) release() {

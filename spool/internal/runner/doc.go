@@ -16,7 +16,7 @@
 // # Deaths
 //
 // A journal notes the running calls. A note that is still there at the next start counts as a death of the process
-// during that call. Any return of the function clears the count.
+// during that call, unless the program had announced it; see exit.go. Any return of the function clears the count.
 //
 //	deaths       the record
 //	0 or 1       is called as usual

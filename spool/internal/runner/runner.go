@@ -19,6 +19,8 @@ type Options struct {
 	Log         *slog.Logger
 	// MayPassSuspects lets later records pass one during whose calls the process keeps ending, although Concurrency is 1.
 	MayPassSuspects bool
+	// ShowsDeadline makes Timeout the deadline of a call's context. Otherwise the context is canceled at that time.
+	ShowsDeadline bool
 }
 
 // Runner takes a drain's batches in place of the function. It is safe for concurrent use.
@@ -43,6 +45,8 @@ type Runner struct {
 	successes   []record.ID              // those in the journal, oldest first; guarded by mu
 	recalled    map[sequence][]record.ID // those from earlier runs; guarded by mu
 	lastSuccess time.Time                // the start of the last call that has succeeded; guarded by mu
+
+	hasExpectedExit bool // guarded by mu
 }
 
 // New returns a runner that is not yet open.
@@ -140,11 +144,8 @@ func (r *Runner) Close(isEmpty bool) {
 		case n.state == succeeded && !slices.Contains(r.recalled[n.sequence], id):
 			// The cursor now has the earlier successes of its sequence, so none of them will be repeated.
 			r.journal.put(id, note{state: succeeded})
-		case n.state != running:
-		case n.deaths == 0:
-			r.journal.remove(id)
-		default:
-			r.journal.put(id, note{state: suspect, deaths: n.deaths})
+		case n.state == running:
+			r.excuseLocked(id, n)
 		}
 	}
 	r.journal.close()
