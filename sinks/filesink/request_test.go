@@ -54,7 +54,7 @@ func TestALineHasNoCredentials(t *testing.T) {
 		Cf-Access-Jwt-Assertion Cf-Access-Client-Id X-Goog-Iap-Jwt-Assertion X-Amzn-Oidc-Data X-Amzn-Oidc-Identity
 		X-Amzn-Ava-User-Context X-Ms-Client-Principal X-Ms-Token-Aad-Id-Token X-Pomerium-Jwt-Assertion
 		X-Pomerium-Claim-Email Teleport-Jwt-Assertion X-Userinfo X-Endpoint-Api-Userinfo X-Jwt-Payload Oidc_claim_sub
-		X-Forwarded-Email X-Original-Cookie X-Saml-Response
+		X-Original-Cookie X-Saml-Response
 		X-Forwarded-Query X-Query-String X-Original-Args`) {
 		check(name, omitted, "opaque")
 	}
@@ -79,6 +79,9 @@ func TestALineHasNoCredentials(t *testing.T) {
 		"POST /in?t=s3 HTTP/1.1":             "POST /in HTTP/1.1",
 		"<https://example.com/?t=s3>; rel=a": "<https://example.com/>; rel=a",
 		"%2Fin%3Ft%3Ds3":                     "%2Fin",
+		"%2Fin%3Fs3":                         "%2Fin",
+		"in%3Ft%3Ds3":                        "in",
+		"=?UTF-8?Q?a?= /in?t=s3":             "=?UTF-8?Q?a?= /in",
 	} {
 		check("X-Original-Uri", want, value)
 		check("Referer", want+", "+want, value, value)
@@ -91,7 +94,9 @@ func TestALineHasNoCredentials(t *testing.T) {
 		"Referer":    "https://example.com/?utm_source=mail&utm_campaign=new%20year",
 		"X-Query-Id": "7", "X-Claim-Id": "7", "X-Forwarded-User-Agent": "curl", "Baggage": "sentry-public_key=1,key=2",
 		"Remote-User": "ann", "X-Forwarded-User": "ann", "Remote-Groups": "admins", "Tailscale-User-Login": "ann@github",
-		"X-Search-Query": "red shoes", "X-Job-Args": "--all",
+		"X-Search-Query": "red shoes", "X-Job-Args": "--all", "X-Forwarded-Email": "ann@example.com",
+		"Sec-Ch-Ua": `"Chromium";v="118", "Not?A_Brand";v="99"`, "X-File-Name": "what%3Fnow.txt",
+		"X-Mail-Subject": "Re: =?UTF-8?B?R3LDvMOfZQ==?= =?utf-8?q?a_b?=",
 	} {
 		check(name, value, value)
 	}

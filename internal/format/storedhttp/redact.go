@@ -19,15 +19,14 @@ var (
 		`jwt|assertion|oidc|saml|cookie|credential`)
 	// senderCredential matches those of them that can be nothing else.
 	senderCredential = regexp.MustCompile(`authorization|api[-_]?key|token|secret|password|signature|hmac`)
-	// identityName matches the other headers in which an authenticating proxy vouches for a user. A mere user name or
-	// group stays, because audit trails need it.
-	identityName = regexp.MustCompile(`^(?:cf-access-|x-amzn-ava-|x-ms-client-principal|x-pomerium-claim-|` +
-		`.*user-?info$|(?:x-forwarded|x-remote|remote)-email$)`)
+	// identityName matches the other headers in which an authenticating proxy vouches for a user. A mere user name,
+	// address or group stays, because audit trails need it.
+	identityName = regexp.MustCompile(`^(?:cf-access-|x-amzn-ava-|x-ms-client-principal|x-pomerium-claim-|.*user-?info$)`)
 	// queryName matches the headers in which a proxy repeats only the query.
 	queryName = regexp.MustCompile(`query[-_]?(?:string|params)$|(?:forwarded|original|request|raw|url|uri)-(?:query|args)$`)
 	// eventName matches the headers that describe an event or its provider, although they are named like a key or have
 	// a URL. Bitbucket's event type is X-Event-Key.
-	eventName = regexp.MustCompile(`^(?:(?:.*-)?(?:event|idempotency)-key|x-goog-resource-uri|user-agent|` +
+	eventName = regexp.MustCompile(`^(?:(?:.*-)?(?:event|idempotency)-key|x-goog-resource-uri|user-agent|sec-ch-ua.*|` +
 		`ce-(?:source|subject|dataschema|partitionkey))$`)
 )
 
@@ -39,9 +38,11 @@ var (
 	authorization = regexp.MustCompile(`(?i)^(?:bearer +\S+|basic +[a-z\d+/=]{12,})$`)
 	// bareQuery matches a query without its URL, if it has kept its question mark or names a credential.
 	bareQuery = regexp.MustCompile(`(?i)^\?[^\s=]+=|^(?:\S*&)?[\w-]*(?:token|secret|password|signature|api[-_]?key)=`)
-	// urlQuery matches the query of a URL or a path, also in percent-encoding. The groups are the character before it,
+	// urlQuery matches a URL or a path with a query, also in percent-encoding. The groups are what is before the query,
 	// and what ends the URL in a list.
-	urlQuery = regexp.MustCompile(`(\S)(?:\?|%3[Ff])\S+?([>"]?[,;]?(?:\s|$))`)
+	urlQuery = regexp.MustCompile(`(\S+?)(?:\?|%3[Ff])\S+?([>"]?[,;]?(?:\s|$))`)
+	// encodedText matches what urlQuery takes for a URL, but is a MIME encoded word or a percent-encoded file name.
+	encodedText = regexp.MustCompile(`^"?=\?[\w-]+\?[BbQq]\?[^?]*\?="?[,;]?\s?$|^(?:[^?/=%]|%3[Ff]|%20)+$`)
 	// campaignURL matches a URL whose query has only the tags of web analytics.
 	campaignURL = regexp.MustCompile(`^[^?@%\s]+\?(?:(?:utm_[a-z_]+|gclid|fbclid|msclkid)=[\w.+%-]*(?:&|$))+$`)
 	// urlUser matches the user and password in a URL.
@@ -83,7 +84,12 @@ func trimURLs(value string) string {
 	if !strings.ContainsAny(value, "?%@") {
 		return value
 	}
-	value = urlQuery.ReplaceAllString(value, "$1$2")
+	value = urlQuery.ReplaceAllStringFunc(value, func(url string) string {
+		if encodedText.MatchString(url) {
+			return url
+		}
+		return urlQuery.ReplaceAllString(url, "$1$2")
+	})
 	return urlUser.ReplaceAllString(value, "://")
 }
 
