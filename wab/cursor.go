@@ -74,7 +74,8 @@ func (c *cursorStore) mayDraftLocked(st cursorfile.State) bool {
 	return inActive && to.Index-from.Index <= maxDraftRecords
 }
 
-// syncedPositionLocked returns the last record of the newest segment known to be fully synced.
+// syncedPositionLocked returns the last record of the newest segment known to be fully synced, or the last synced one
+// of a retired segment.
 func (c *cursorStore) syncedPositionLocked() Position {
 	for i := len(c.segs) - 1; i >= 0; i-- {
 		f := c.segs[i]
@@ -83,6 +84,9 @@ func (c *cursorStore) syncedPositionLocked() Position {
 		}
 		if f.failed == nil && f.synced == f.off && f.index > 0 && (f.phase == sealed || !f.recovered) {
 			return Position{Segment: f.number, Index: f.index}
+		}
+		if f.phase == retired && !f.recovered && f.syncedIndex > 0 { // it gets no footer that would prove them
+			return Position{Segment: f.number, Index: f.syncedIndex}
 		}
 	}
 	return Position{}

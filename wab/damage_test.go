@@ -222,6 +222,29 @@ func TestSyncedEndIsProved(t *testing.T) {
 	}
 }
 
+// A retired segment gets no footer, so only the cursor file proves its last acked group.
+func TestSyncedEndOfARetiredSegmentIsProved(t *testing.T) {
+	for _, kind := range []vfstest.Kind{vfstest.WriteAt, vfstest.SyncData} {
+		synctest.Test(t, func(t *testing.T) {
+			disk, inj, log, l, s := rig(t)
+			mustPush(t, l, s, record.Durable, 100)
+			inj.Add(vfstest.Fault{Kinds: kind, Name: "shard_00/seg_00000001-*", Err: syscall.EIO, Drop: true})
+			if err := l.Push(s, record.Durable, l.Payload(100)); !errors.Is(err, wab.ErrRetired) {
+				t.Fatalf("push: %v", err)
+			}
+			closeLog(t, log)
+			disk = disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
+			name := activeSegment(t, disk)
+			if err := disk.FlipBit(name, groupOffsets(t, disk, name)[0]+segment.GroupHeaderBytes+50, 1); err != nil {
+				t.Fatal(err)
+			}
+			if out := reopen(t, disk, l); out.missing != 1 || out.lost != 1 {
+				t.Errorf("%v: %d records are missing, %d are counted:%s", kind, out.missing, out.lost, reportTexts(t, disk))
+			}
+		})
+	}
+}
+
 // An unusable segment is copied to quarantine in full before it is removed, and does not block the
 // removal of later segments.
 func TestDamagedSegmentIsQuarantinedBeforeRemoval(t *testing.T) {
