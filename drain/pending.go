@@ -33,6 +33,8 @@ type pending struct {
 
 	// foundUntried is set if the session began with letters that only made way, perhaps under other options.
 	foundUntried bool
+	// isSerialAndClear is set if the sink gets one call at a time, and the session began with an empty store.
+	isSerialAndClear bool
 
 	lastTurn uint64 // the last subBatch.turn
 }
@@ -73,7 +75,13 @@ func (w *pending) dropAcked() {
 
 // mustWait tells, for each record of a call, whether an earlier record with its key keeps it from being sent.
 func (w *pending) mustWait(l *lane.Lane, records source.List) []bool {
-	return w.keys.MustWait(records, w.router.Plan.Current(l.Rule()), w.retries.KeysInStore(l.ID(), records.Keys))
+	// Until the store is loaded, nothing is sent, and every key counts as in it. Blocked records then take turns by
+	// key, so an empty store would change the order of a serial sink.
+	var inStore map[order.ID]bool
+	if !w.isSerialAndClear || w.retries.Loaded() {
+		inStore = w.retries.KeysInStore(l.ID(), records.Keys)
+	}
+	return w.keys.MustWait(records, w.router.Plan.Current(l.Rule()), inStore)
 }
 
 // block blocks the records of p that must wait, if any of its first n must. It reports whether it has replaced p.

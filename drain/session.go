@@ -86,7 +86,8 @@ func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session
 		meter:   c.meter,
 		expiry:  c.expiry,
 
-		foundUntried: c.store.InShard(c.log.Number(), deadletter.Blocked, deadletter.Spilled).Letters > 0,
+		isSerialAndClear: pacer.MostCalls() == 1 && c.store.Stats().Letters == 0,
+		foundUntried:     c.store.InShard(c.log.Number(), deadletter.Blocked, deadletter.Spilled).Letters > 0,
 	}
 	s.writer = &letterWriter{
 		pending: s.pending, loop: loop, store: c.store, retries: c.retries, meter: c.meter, waits: c.sender.Waits,

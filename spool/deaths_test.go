@@ -211,7 +211,7 @@ func TestByDefaultNoNumberOfDeathsReordersASerialQueue(t *testing.T) {
 				}
 				n := <-called
 				if took := time.Since(began); n != 0 || int(took.Seconds()) != pause {
-					t.Fatalf("run %d began with record %d after %v", run, n, took)
+					t.Fatalf("with the key %q, run %d began with record %d after %v", key, run, n, took)
 				}
 				if strings.Contains(log.String(), "stall") {
 					t.Errorf("a pause is no stall: %s", log)
