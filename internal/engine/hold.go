@@ -34,7 +34,7 @@ type unreadQueues struct {
 // lockedQueue is a DLQ that needs missing keys.
 type lockedQueue struct {
 	keys           []uint32 // their ids
-	mayHideWaiting bool     // otherwise they hide only dead letters, which hold nothing
+	mayHideWaiting bool     // otherwise they hide only dead letters
 }
 
 // noteMissingKeys finds the missing keys of a DLQ that has just been opened.
@@ -115,7 +115,8 @@ func (e *Engine) whyUnread(d *Delivery) string {
 	for _, name := range slices.Sorted(maps.Keys(e.unread.locked)) {
 		isRemoved := e.deliveryOf(name) == nil
 		mayBeForIt := name == d.Name || isRemoved || d.Account.AwaitsBackfill()
-		if mayBeForIt && e.unread.locked[name].mayHideWaiting {
+		mayHideEarlier := e.unread.locked[name].mayHideWaiting || account.DeadBlocksKey(d.State().options)
+		if mayBeForIt && mayHideEarlier {
 			return fmt.Sprintf(format, name, "need a missing encryption key. Restore the key")
 		}
 	}

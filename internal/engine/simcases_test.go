@@ -87,6 +87,32 @@ func TestAMissingKeyThatOnlyADeadLetterNeedsHoldsNothing(t *testing.T) {
 	})
 }
 
+func TestADeadLetterThatBlocksItsKeyDoesSoWithoutItsEncryptionKey(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.addKey()
+		p := w.orderedEndpoint()
+		p.refuses[0] = 400
+		w.configure(p)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 10)))
+		for key := 11; w.letters(deadletter.Dead) == 0; key++ { // it dies once others have been accepted
+			w.must(w.push(w.newEvents(0, key)))
+			time.Sleep(10 * time.Second)
+		}
+		w.must(w.stop())
+		w.addKey()
+		w.lacksKeys = true
+		w.must(w.start())
+		later := w.newEvents(0, 10)
+		w.must(w.push(later))
+		time.Sleep(time.Minute)
+		if w.hasArrived(p, later[0]) {
+			w.t.Error("a later record of the key has passed the dead letter")
+		}
+		w.settle()
+	})
+}
+
 func TestRecordsComeBackFromTheQuarantineWithTheirKey(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.addKey()

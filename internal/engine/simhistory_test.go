@@ -361,9 +361,11 @@ func (h *history) flipBit(prefix string) {
 }
 
 func (h *history) discard() {
-	d := oneOf(h, h.engine.Deliveries...)
+	i := h.random.IntN(len(h.endpoints))
+	d, p := h.engine.Deliveries[i], h.endpoints[i]
 	h.period.hadLoss = true
 	n, err := d.Discard(context.Background(), tally.Discarded, oneOf[int64](h, 0, 4<<10))
+	p.discardedOfOthers += min(int64(n), h.lockedOfOthers(p))
 	h.tell("discard %d of %s: error %v", n, d.Name, err)
 }
 

@@ -55,6 +55,9 @@ type world struct {
 	engine     *engine.Engine // nil while it is stopped
 	stopEngine func() error
 
+	settled      int // events from before this period
+	beforeNewKey int // events from before the newest key
+
 	mu     sync.Mutex
 	events []*event
 	debts  []*debt
@@ -281,6 +284,7 @@ func (w *world) configure(endpoints ...*endpoint) {
 
 // addKey gives the next start a new encryption key.
 func (w *world) addKey() {
+	w.beforeNewKey = len(w.events)
 	w.keys = slices.Insert(w.keys, 0, bytes.Repeat([]byte{byte(len(w.keys))}, segment.KeyBytes))
 }
 

@@ -37,7 +37,8 @@ type Origin struct {
 // KeepsOrder reports whether a sink must have earlier letters before it sends later records.
 func KeepsOrder(o drain.Options) bool { return o.OrderKey != "" || o.NeverOvertake }
 
-func deadBlocksKey(o drain.Options) bool { return o.OrderKey != "" && o.NeverOvertake }
+// DeadBlocksKey reports whether a dead letter holds back the later records of its key.
+func DeadBlocksKey(o drain.Options) bool { return o.OrderKey != "" && o.NeverOvertake }
 
 // AwaitsBackfill reports whether the sink has gained a source since the last Backfill.
 func (a *Account) AwaitsBackfill() bool {
@@ -118,12 +119,12 @@ func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 func (b *backfill) copies(kind deadletter.Kind, from Origin) bool {
 	switch kind {
 	case deadletter.Dead:
-		return b.to.deadBlocksKey && deadBlocksKey(from.Options)
+		return b.to.deadBlocksKey && DeadBlocksKey(from.Options)
 	case deadletter.Failed, deadletter.Requeued:
 		return from.IsRemoved || KeepsOrder(from.Options)
-	default:
-		return true
+	case deadletter.Spilled, deadletter.Blocked:
 	}
+	return true
 }
 
 func (b *backfill) store(ctx context.Context, chunk []deadletter.Letter) error {
