@@ -132,6 +132,8 @@ type model struct {
 	firstArrivals int
 	violation     *violation // the first that the endpoint has seen
 
+	isRescuing bool
+
 	step      int // counts the steps
 	evaluated map[occasion]bool
 }
@@ -248,6 +250,12 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 	}
 	c.stage = arrived
 	m.firstArrivals++
+	// A rescue also sends what predates the sink. Its key then goes back, as it does for a duplicate.
+	goesBack := m.isRescuing && !c.routed && r.number < d.newest[d.groupOf(r)]
+	if goesBack {
+		d.noteDuplicate(r, mayBeAbandoned)
+		return
+	}
 	m.checkOrder(d, r)
 }
 

@@ -172,6 +172,7 @@ func (h *history) rescue(*destination, int) {
 	h.writeConfig()
 	h.endpoint.firstRun = h.run
 	isComplete := true
+	h.model.isRescuing = true
 	for _, d := range h.model.sinks() {
 		d.repair()
 		d.allowRepeats()
@@ -180,6 +181,7 @@ func (h *history) rescue(*destination, int) {
 		isComplete = isComplete && status == 0
 		h.suspendBalance(d)
 	}
+	h.model.isRescuing = false
 	if isComplete && !hasRemovedSinks {
 		h.wantNothingMissing("the replays of a rescue have succeeded")
 		h.must(os.RemoveAll(h.disk.realDir()))

@@ -128,7 +128,8 @@ func (h *history) handOver(old, d *destination) {
 			}
 		}
 		if d.selects(r.source) {
-			continue // a renamed sink keeps its claims, and their order
+			c.inherited = c.inherited || r.bad // a dead letter stays under the old name
+			continue                           // a renamed sink keeps its claims, and their order
 		}
 		isOwed := c.routed && c.stage == absent && !c.mayBeLost
 		c.routed = false
