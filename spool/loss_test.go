@@ -173,6 +173,7 @@ func TestDamageToAParkedRecordIsLoggedAtOnce(t *testing.T) {
 			push(t, q, "good")
 			time.Sleep(time.Second)
 		}
+		synctest.Wait() // or the queue could see the file while WriteFile has emptied it
 		name := filesOf(t, dir, "deadletter/letters_*")[0]
 		stored, err := os.ReadFile(name)
 		must(t, err)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestTheClientReachesADaemonOverTLSAcrossRestarts(t *testing.T) {
+	weirtest.Binary(t) // a build can take longer than the client waits for the daemon
 	authority := certtest.Authority(t, "test")
 	ca, _ := authority.Files(t)
 	cert, key := certtest.Issue(t, authority, x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}).Files(t)
