@@ -43,6 +43,9 @@ type Scanner struct {
 	Failed func(step string, err error)
 	// Ignored is called for each unexpected file. The file is not touched.
 	Ignored func(name, why string)
+
+	// vouched has the last synced record of a segment, according to the footer of the next one from the same run.
+	vouched map[segfile.Name]uint64
 }
 
 // Segment describes a recovered segment file.

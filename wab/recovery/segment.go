@@ -28,9 +28,22 @@ func (s *Scanner) Examine(f *Segment) (hasData bool, err error) {
 		f.Before = segfile.Position{Segment: f.Number - back, Index: uint64(x.Footer.BackRecords) + 1}
 	}
 	if x.Complete && f.Sealed() {
+		s.noteVouched(f)
 		return true, nil
 	}
 	return s.examineEnd(f, file, x)
+}
+
+// noteVouched keeps what the footer of f proves about the previous segment. Read examines sealed segments first, so
+// this helps one that an error has left without its own footer.
+func (s *Scanner) noteVouched(f *Segment) {
+	if f.Before.Segment == 0 {
+		return
+	}
+	if s.vouched == nil {
+		s.vouched = map[segfile.Name]uint64{}
+	}
+	s.vouched[segfile.Name{Number: f.Before.Segment, Run: f.Run, Suffix: segfile.ActiveSuffix}] = f.Before.Index - 1
 }
 
 // Sealed reports whether the file has the name of a sealed segment.
@@ -39,9 +52,9 @@ func (f *Segment) Sealed() bool { return f.Suffix == segfile.SealedSuffix }
 // examineEnd checks the tail of a segment that was active, truncated or damaged. It reports whether
 // the segment contains data.
 func (s *Scanner) examineEnd(f *Segment, file vfs.File, x segfile.Extent) (hasData bool, err error) {
-	proven := uint64(0) // the last synced record, according to the cursor file
+	proven := s.vouched[f.Name] // the last synced record, according to the next footer or the cursor file
 	if s.Cursor.Synced.Segment == f.Number {
-		proven = s.Cursor.Synced.Index
+		proven = max(proven, s.Cursor.Synced.Index)
 	}
 	// A group larger than GroupBytes holds only one append.
 	tailBytes := s.GroupBytes
