@@ -46,6 +46,14 @@ func (l segmentList) end() Position {
 	return Position{Segment: f.number, Index: f.index + 1}
 }
 
+// possibleEnd is like end, but allows for any number of records in a last segment that is not read yet.
+func (l segmentList) possibleEnd() Position {
+	if len(l) > 0 && l[len(l)-1].isUnread() {
+		return Position{Segment: l[len(l)-1].number + 1}
+	}
+	return l.end()
+}
+
 // without returns the list without f. Readers may still hold the old one.
 func (l segmentList) without(f *segmentFile) segmentList {
 	if i := slices.Index(l, f); i > 0 {

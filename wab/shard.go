@@ -135,7 +135,7 @@ func (s *Shard) ConfirmWithNote(pos Position, marks []Position, finished []Range
 	}
 	s.cursor.Move(pos, marks)
 	s.cursor.Note = note
-	s.cursor.Finished = cursorfile.Clip(finished, s.cursor.Next, end)
+	s.cursor.Finished = cursorfile.Clip(finished, s.cursor.Next, s.segs.possibleEnd())
 	s.cursor.changedLocked()
 }
 

@@ -33,9 +33,21 @@ func (c *Consumer) start(stored, st cursorfile.State) {
 	c.routes = st.Routes
 	c.at.Note = st.Note
 	c.at.Restore(st.Next, st.Marks)
-	c.at.Finished = cursorfile.Clip(st.Finished, st.Next, log.Stats().Committed)
+	c.at.Finished = cursorfile.Clip(st.Finished, st.Next, possibleEnd(log))
 	c.at.Dirty = st.Next != stored.Next || !slices.Equal(c.at.Finished, stored.Finished) ||
 		!slices.Equal(st.Routes, stored.Routes)
+}
+
+// possibleEnd returns the position from which the log can get new records. The newest segments may be unread, as without
+// their key, and their records are then not committed yet.
+func possibleEnd(log *wab.Shard) wab.Position {
+	end := log.Stats().Committed
+	for _, seg := range log.SegmentStates(math.MaxInt) {
+		if isUnread := seg.Records == 0 && !seg.Active; isUnread && seg.Number >= end.Segment {
+			end = wab.Position{Segment: seg.Number + 1}
+		}
+	}
+	return end
 }
 
 // Received reports whether the consumer got the record at pos before its cursor went back for the
