@@ -80,6 +80,23 @@ func TestEngineHistories(t *testing.T) {
 	}
 }
 
+// These seeds stand for their cases only as long as the histories draw the same steps.
+func TestHistoriesThatFoundABug(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"damage at the end of a retired segment":            33942431,
+		"damage at the end of a segment without its footer": 1002446,
+		"a dead letter that needs a missing key":            33943373,
+		"damage to the DLQ after earlier damage":            1001719,
+		"records that move to another sink and back":        1001636,
+		"finished records in a segment that is unread":      1002040,
+		"the same with two shards":                          1011497,
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, seed, func(w *world) { (&history{world: w}).play() })
+		})
+	}
+}
+
 // history draws the settings and the steps of a world.
 type history struct {
 	*world

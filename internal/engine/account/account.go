@@ -160,6 +160,7 @@ func (s *Shard) reroute() {
 	}
 	// A cursor that gains a source forgets what it had finished ahead. Those records wait again.
 	backlog, _ := s.backlogLocked()
+	s.forgetMoved(backlog)
 	again := backlog.Without(backlog.Without(former.Finished))
 	former.Finished = nil
 	unread := again.Count()
@@ -176,6 +177,20 @@ func (s *Shard) reroute() {
 		n += unread
 	}
 	t.Total[tally.Passed] -= min(n, t.Total[tally.Passed])
+}
+
+// forgetMoved forgets the move of each letter whose record now waits for the sink again, and so gets a new fate.
+func (s *Shard) forgetMoved(backlog tally.Ranges) {
+	moved := backlog.Without(backlog.Without(s.tally.Ranges(tally.Moved)))
+	var returned tally.Ranges
+	// After an error, some records may count as lost although they arrive.
+	_, _ = s.scan(context.Background(), moved, func(source record.Source, pos wab.Position) bool {
+		if s.takes(source, pos) {
+			returned.Add(tally.Run(pos, 1))
+		}
+		return false
+	})
+	s.tally.Forget(returned, tally.Moved)
 }
 
 // Shards returns the shards for the sink's drain.

@@ -65,7 +65,7 @@ func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.
 	a.lastAccepted = time.Now()
 	a.redelivered += int64(len(letters))
 	a.removing = map[record.ID]bool{}
-	backlogs := a.backlogsLocked()
+	backlogs := a.possibleBacklogsLocked()
 	counted := map[*Shard][]record.ID{}
 	var home *Shard
 	var pos wab.Position

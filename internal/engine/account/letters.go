@@ -2,11 +2,13 @@ package account
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -56,9 +58,27 @@ func (a *Account) backlogsLocked() map[*Shard]tally.Ranges {
 	return backlogs
 }
 
+// possibleBacklogsLocked is like backlogsLocked, with the segments that the log has yet to read. A letter from such a
+// segment proves that its record is there.
+func (a *Account) possibleBacklogsLocked() map[*Shard]tally.Ranges {
+	backlogs := a.backlogsLocked()
+	for _, s := range a.shards {
+		var unread tally.Ranges
+		for _, seg := range s.log.SegmentStates(math.MaxInt) {
+			if seg.Records == 0 && !seg.Active {
+				unread.Add(wab.Range{From: wab.Position{Segment: seg.Number}, To: wab.Position{Segment: seg.Number + 1}})
+			}
+		}
+		if waiting := unread.Without(s.finishedLocked()); len(waiting) > 0 {
+			backlogs[s] = tally.Union(backlogs[s], waiting)
+		}
+	}
+	return backlogs
+}
+
 // findOverlaps reads the letters, and notes those that are overlaps.
 func (a *Account) findOverlaps() {
-	backlogs := a.backlogsLocked()
+	backlogs := a.possibleBacklogsLocked()
 	if len(backlogs) == 0 {
 		return
 	}
@@ -190,7 +210,7 @@ func (a *Account) inherit(letters []deadletter.Letter, add func() error) error {
 func (a *Account) expect(letters []deadletter.Letter) (fresh []record.Coordinate) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	backlogs := a.backlogsLocked()
+	backlogs := a.possibleBacklogsLocked()
 	for i := range letters {
 		l := &letters[i]
 		s, pos := a.place(l.Segment, l.Index)

@@ -54,7 +54,7 @@ func (a *Account) reconcileLetters() {
 	case missing == 0:
 	case keyMissing:
 		store.Locked = missing
-	case seen.Closed != 0 || store.Damages > seen.Damages:
+	case seen.Closed != 0 || store.Damages > 0: // new damage may have taken the place of some that was seen
 		first.addLocked(tally.Outcome{Kind: tally.Vanished, Records: missing})
 		a.doubtFinishedLocked()
 	default:
