@@ -309,6 +309,7 @@ func (d *destination) noteDuplicate(r *record, mayBeAbandoned bool) {
 	switch {
 	case r.number >= d.newest[group]:
 		delete(d.rewound, group)
+	case r.bad && r.handedOver: // an operator's requeue gives the dead letter of a former sink to every successor
 	case d.keepsPlace(r) && !mayBeAbandoned:
 		d.rewound[group] = r
 	}

@@ -64,6 +64,7 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 	for slot, d := range h.model.destinations {
 		before[slot] = *d
 	}
+	wasSingleSink := h.isSingleSink()
 	change()
 	h.routeEverySource()
 	h.noteSelections()
@@ -84,6 +85,8 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 		if gainsSource || d.name != old.name || h.isSingleSink() {
 			d.allowRepeats()
 			d.knownFrom = len(h.model.records)
+		} else if wasSingleSink { // its new cursor lacks what was delivered ahead of a waiting record
+			d.allowRepeats()
 		}
 	}
 	h.noteLimits()
