@@ -45,11 +45,16 @@ func TestARefusedEdgeSendsLittleUntilTheHubHasRoom(t *testing.T) {
 			waiting = waiting[delivered:]
 			return delivered
 		}
-		for attempt()+attempt() > 0 { // the edge learns which records the hub has stored
-		}
-		link.Sent.Store(0)
-		for range 5 {
-			attempt()
+		// A log that has refused records may find more room when it trims a sealed segment, and the edge then learns
+		// which records the hub has stored. The attempts that count are those that move no record.
+		attempt()
+		for hasMoved := true; hasMoved; {
+			link.Sent.Store(0)
+			used, delivered := hub.log.UsedBytes(), 0
+			for range 5 {
+				delivered += attempt()
+			}
+			hasMoved = delivered > 0 || hub.log.UsedBytes() != used
 		}
 		if sent := link.Sent.Load(); sent > 150_000 {
 			t.Errorf("records of %d bytes: five attempts took %d bytes", size, sent)
