@@ -271,3 +271,39 @@ func TestAnAddedSinkGetsNoCopyOfWhatAnUnorderedSinkHasParked(t *testing.T) {
 		}
 	})
 }
+
+// A sink without an order key has no key queue in which the later records would wait for a requeued one.
+func TestAStrictSinkGetsAParkedRecordBeforeThoseThatWaitForIt(t *testing.T) {
+	for _, isOldRemoved := range []bool{false, true} {
+		simulate(t, 1, func(w *world) {
+			old := w.newEndpoint(drain.Options{OrderKey: "{.key}", BatchRecords: 1}, sinks.Abilities{OneByOne: true})
+			old.refuses[0] = 500
+			w.configure(old)
+			w.must(w.start())
+			w.must(w.push(w.newEvents(0, 10, 10, 10)))
+			for key := 11; w.letters(deadletter.Failed) == 0; key++ {
+				w.must(w.push(w.newEvents(0, key)))
+				time.Sleep(10 * time.Second)
+			}
+			w.must(w.stop())
+
+			strict := w.newEndpoint(drain.Options{NeverOvertake: true}, sinks.Abilities{KeepsOrder: true})
+			strict.latency = time.Second
+			if isOldRemoved {
+				w.configure(strict)
+			} else {
+				w.configure(old, strict)
+			}
+			w.must(w.start())
+			for range 600 {
+				time.Sleep(100 * time.Millisecond)
+				if w.hasArrived(strict, w.events[1]) && !w.hasArrived(strict, w.events[0]) {
+					w.t.Fatalf("the parked record was overtaken; its sink was removed: %t", isOldRemoved)
+				}
+			}
+			if !w.hasArrived(strict, w.events[2]) {
+				w.t.Error("the records of the key have not arrived")
+			}
+		})
+	}
+}

@@ -14,8 +14,8 @@ import (
 // keys. So a sink that keeps an order is backfilled: it gets copies before it sends anything.
 //
 //	a letter of a gained source that is   is copied
-//	spilled, blocked, requeued            as it is
-//	failed                                as requeued
+//	spilled, blocked                      as it is
+//	failed, requeued                      as requeued, or as blocked if the sink is strict
 //	dead                                  as requeued, if it holds back its key at both sinks
 //
 // A sink without an order delivers later records ahead of a failed or requeued one. Its letters of those kinds are not
@@ -99,8 +99,8 @@ func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 			shard, pos, _ := b.to.places.Of(&l.Coordinate)
 			b.left[shard] = append(b.left[shard], tally.Run(pos, 1))
 			continue
-		case l.Kind() == deadletter.Dead, l.Kind() == deadletter.Failed:
-			l = l.As(deadletter.Requeued)
+		case l.Kind() == deadletter.Dead, l.Kind() == deadletter.Failed, l.Kind() == deadletter.Requeued:
+			l = b.to.inLine(l)
 		}
 		chunk = append(chunk, l)
 		bytes += len(l.Payload)

@@ -68,7 +68,11 @@ func moveChunk(ctx context.Context, from *deadletter.Store, chunk []Transfer, su
 		ids = append(ids, t.Letter.ID)
 		leaving = append(leaving, t.Letter.Coordinate)
 		for _, successor := range t.To {
-			bySuccessor[successor] = append(bySuccessor[successor], t.Letter)
+			letter := t.Letter
+			if t.Was == deadletter.Failed {
+				letter = successors[successor].inLine(letter)
+			}
+			bySuccessor[successor] = append(bySuccessor[successor], letter)
 		}
 	}
 	for i, h := range successors {
