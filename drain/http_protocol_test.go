@@ -7,7 +7,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/weir-agent/weir/drain"
@@ -280,6 +282,23 @@ func testGoAway(t *testing.T, proto protocol) {
 	}
 }
 
+// failOnce returns a script that responds with 500 to the first request for each of the records.
+// It goes by the record, because requests arrive in any order: a script that fails every second
+// request can meet one record several times, which the drain then rightly parks.
+func failOnce(records ...string) func(int, http.ResponseWriter, *request) bool {
+	var failed sync.Map
+	return func(_ int, w http.ResponseWriter, q *request) bool {
+		if !slices.Contains(records, q.records[0]) {
+			return false
+		}
+		if _, failedBefore := failed.LoadOrStore(q.records[0], true); failedBefore {
+			return false
+		}
+		w.WriteHeader(http.StatusInternalServerError)
+		return true
+	}
+}
+
 // After a partial success, only the failed records are resent.
 func testPartialSuccess(t *testing.T, proto protocol) {
 	mixed := func(status, bad int, head, form, tail string) func(int, http.ResponseWriter, *request) bool {
@@ -317,12 +336,7 @@ func testPartialSuccess(t *testing.T, proto protocol) {
 			httpsink.Options{Format: httpsink.FormatNDJSON},
 			mixed(207, 500, `[`, `{"status":%d}`, `]`), 5,
 		},
-		{"one by one", httpsink.Options{}, func(n int, w http.ResponseWriter, _ *request) bool {
-			if n < 10 && n%2 == 0 {
-				w.WriteHeader(http.StatusInternalServerError)
-			}
-			return n < 10 && n%2 == 0
-		}, 1},
+		{"one by one", httpsink.Options{}, failOnce("r-00000", "r-00002", "r-00004", "r-00006", "r-00008"), 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			e := (&endpoint{script: tc.script}).start(t, proto)
