@@ -191,12 +191,17 @@ func (h *history) checkLossReport() {
 	h.weir("acknowledge")
 }
 
-// awaitFreedSpace waits until the WAL is down to the segments that each shard keeps ready.
+// awaitFreedSpace waits until only the active segments have records. An erasure seals even an active segment that has
+// none, which leaves a header and a footer until the cursor passes them.
 func (h *history) awaitFreedSpace() {
+	takesSpace := func(s admin.Segment) bool {
+		isBlank := s.State == "sealed" && s.Records == 0
+		return s.State != "active" && !isBlank
+	}
 	h.await("the space of delivered records", func() bool {
 		st := h.status()
 		for _, shard := range st.Shards {
-			if shard.Segments > 2 {
+			if slices.ContainsFunc(shard.Map, takesSpace) {
 				return false
 			}
 		}
