@@ -68,6 +68,23 @@ func TestABurstOfRefusalsDelaysNoGoodEvent(t *testing.T) {
 	}
 }
 
+// The refused records that are kept fill a small window, so the next one is never read for a first attempt.
+func TestRefusalsThatFillTheWindowHoldNoGoodEvent(t *testing.T) {
+	for _, answer := range []*simAnswer{&sim500, &sim404} {
+		t.Run(answer.name, func(t *testing.T) {
+			deterministically(t, func(t *testing.T) {
+				c := simConfig{concurrency: 1, opts: drain.Options{TryOnArrival: true, BatchRecords: 3, MaxInFlight: 1}}
+				const noKey = 0
+				s := startKeyed(t, 1, c, 30*ms, noKey, noKey, noKey, noKey, noKey, noKey)
+				s.push(0, "small", records(6, answer)...)
+				s.push(0, "small", records(5, nil)...)
+				s.wantAllWithin(5 * time.Minute)
+				s.checkSafe()
+			})
+		})
+	}
+}
+
 // outageEvents arrive during an outage, one each second.
 const outageEvents = 600
 

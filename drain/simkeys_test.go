@@ -17,13 +17,16 @@ import (
 // keptKeySeeds are histories with keys that have found a fault in the drain.
 var keptKeySeeds = []uint64{43, 96, 112, 115, 139, 142, 147, 1301, 1367, 1538, 1624, 2516}
 
+// keptArrivalSeeds are those that draw TryOnArrival.
+var keptArrivalSeeds = []uint64{242208352, 242208542, 242208545}
+
 // tracedKeySeeds is how many histories with keys TestTraces runs.
 const tracedKeySeeds = 80
 
 // TestSimulationWithKeys runs the histories of TestSimulation with an order key, and checks the order at the endpoint.
 func TestSimulationWithKeys(t *testing.T) {
 	t.Parallel()
-	seeds := slices.Clone(keptKeySeeds)
+	seeds := slices.Concat(keptKeySeeds, keptArrivalSeeds)
 	for n := range uint64(max(*histories, testtier.Size(20, 200))) {
 		seeds = append(seeds, *firstSeed+n)
 	}

@@ -56,7 +56,7 @@ func (l *Lane) Failed(r Request, f send.Failure, v send.Result) (blame.Verdict, 
 	l.lastFailure = v.Outcomes[f.Records[0]]
 	l.trouble = send.TroubleOf(f, verdict.Cause)
 	if l.sender.IsHandlersRefusal(l.stream, f) {
-		if parks := l.handlerRefused(r.History, verdict.Fate); parks {
+		if parks := l.handlerRefused(facts, verdict); parks {
 			verdict.Fate = blame.Park
 			verdict.Parked = len(f.Records)
 		} else {

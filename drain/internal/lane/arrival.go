@@ -9,20 +9,23 @@ import "github.com/weir-agent/weir/drain/internal/blame"
 //	one of the first keptRefusals        is as blamed  yes               go on
 //	a further first attempt              is parked     as before         go on
 //
-// The lane needs no probes then, because it tries every record anyway.
+// Only a retry leads to probes. They find no candidate while every record gets its first attempt, but the kept
+// refusals and the records behind them can fill a small window.
 
 // keptRefusals is how many refused records in a row stay in the window. Their retries find the end of an outage within
 // one backoff. Further ones are parked, or they would fill the window and keep new records out.
 const keptRefusals = 4
 
-// handlerRefused notes the refusal of a record with that history, and reports whether the table parks it although
-// its fate is a retry.
-func (l *Lane) handlerRefused(h blame.History, fate blame.Fate) (parks bool) {
-	l.probe.cancel()
+// handlerRefused notes a refusal, and reports whether the table parks its record although the verdict is a retry.
+func (l *Lane) handlerRefused(f blame.Failure, v blame.Verdict) (parks bool) {
 	l.watch = watch{}
 	l.backoff.ForgetKeys()
-	isFirstAttempt := h.Since.IsZero()
-	if !isFirstAttempt || fate != blame.Retry {
+	if isRetry := !f.History.Since.IsZero(); isRetry {
+		l.probe.Consider(&l.classifier, f, v)
+		return false
+	}
+	l.probe.cancel()
+	if v.Fate != blame.Retry {
 		return false
 	}
 	l.refusals++
