@@ -65,6 +65,7 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 		before[slot] = *d
 	}
 	wasSingleSink := h.isSingleSink()
+	hadSinkForAll := h.hasSinkForAll()
 	change()
 	h.routeEverySource()
 	h.noteSelections()
@@ -76,6 +77,8 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 			h.handOver(&before[slot], d)
 		}
 	}
+	// The sources that are not configured go to every sink if none selects them, so each sink may gain those.
+	gainsFormerSources := hadSinkForAll && !h.hasSinkForAll()
 	for _, d := range h.model.sinks() {
 		old := &before[d.slot]
 		h.suspendBalance(d)
@@ -85,7 +88,7 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 		if gainsSource || d.name != old.name || h.isSingleSink() {
 			d.allowRepeats()
 			d.knownFrom = len(h.model.records)
-		} else if wasSingleSink { // its new cursor lacks what was delivered ahead of a waiting record
+		} else if wasSingleSink || gainsFormerSources { // its new cursor lacks what was delivered ahead of a waiting record
 			d.allowRepeats()
 		}
 	}
@@ -97,6 +100,10 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 func (h *history) isSingleSink() bool {
 	sinks := h.model.sinks()
 	return len(sinks) == 1 && sinks[0].name == singleSink && sinks[0].sources == nil
+}
+
+func (h *history) hasSinkForAll() bool {
+	return slices.ContainsFunc(h.model.sinks(), func(d *destination) bool { return d.sources == nil })
 }
 
 // routeEverySource gives the first sink the sources that have none, as weir demands.
