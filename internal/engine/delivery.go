@@ -31,6 +31,8 @@ type Delivery struct {
 	restarts chan restart
 	stopped  chan struct{} // closed when run returns
 
+	mayBeRenamed bool // see datadir.MayBeRenamed
+
 	mu     sync.Mutex // never held during I/O
 	state  State
 	paused bool              // by the caller

@@ -132,18 +132,10 @@ func (e *Engine) backfill(ctx context.Context, d *Delivery) string {
 	if d.spec.Held || !d.Account.AwaitsBackfill() {
 		return ""
 	}
-	var origins []account.Origin
-	for _, q := range e.Removed() {
-		origins = append(origins, account.Origin{Letters: q.Letters, IsRemoved: true})
-	}
-	for _, other := range e.Deliveries {
-		if other != d {
-			origins = append(origins, account.Origin{Letters: other.Letters, Options: other.State().options})
-		}
-	}
+	origins, isComplete := e.originsFor(d)
 	e.migrating.Lock()
 	defer e.migrating.Unlock()
-	n, err := d.successor().Backfill(ctx, origins, len(e.unread.unopened) == 0)
+	n, err := d.successor().Backfill(ctx, origins, isComplete)
 	if n > 0 {
 		d.Log.Info("copied the earlier records that other sinks have spilled or parked, to keep the order", "records", n)
 	}
@@ -151,7 +143,29 @@ func (e *Engine) backfill(ctx context.Context, d *Delivery) string {
 		return fmt.Sprintf("To keep the order, it first needs the earlier records that other sinks have spilled or "+
 			"parked, which cannot be copied: %v. weir retries every second. Free some space, or check the disk", err)
 	}
+	if d.mayBeRenamed { // after a crash, it would look like an added sink that still lacks its copies
+		_ = d.Account.Store() // the WAL reports the failure
+	}
 	return ""
+}
+
+// originsFor returns the DLQs from which d is backfilled, and whether those are all that others have.
+func (e *Engine) originsFor(d *Delivery) (origins []account.Origin, isComplete bool) {
+	isComplete = len(e.unread.unopened) == 0
+	for _, q := range e.Removed() {
+		origins = append(origins, account.Origin{Letters: q.Letters, IsRemoved: true})
+	}
+	for _, other := range e.Deliveries {
+		options := other.State().options
+		switch {
+		case other == d:
+		case d.mayBeRenamed && !account.HasSameKeys(options, d.State().options):
+			isComplete = false
+		default:
+			origins = append(origins, account.Origin{Letters: other.Letters, Options: options})
+		}
+	}
+	return origins, isComplete
 }
 
 func (d *Delivery) hold(sink, reason string) { d.changePause(func() { d.holds[sink] = reason }) }

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func withLockedSpill(w *world) {
@@ -304,6 +305,41 @@ func TestAStrictSinkGetsAParkedRecordBeforeThoseThatWaitForIt(t *testing.T) {
 			if !w.hasArrived(strict, w.events[2]) {
 				w.t.Error("the records of the key have not arrived")
 			}
+		})
+	}
+}
+
+// The endpoint has had every record under the sink's old name. A copy of the parked one would be its last.
+func TestARenamedSinkGetsNoCopyFromASinkWithAnotherOrder(t *testing.T) {
+	orders := map[string]drain.Options{"strict": {NeverOvertake: true}, "another key": {OrderKey: "{.pad}"}}
+	for name, order := range orders {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, func(w *world) {
+				other := w.newEndpoint(drain.Options{OrderKey: "{.key}", BatchRecords: 1}, sinks.Abilities{OneByOne: true})
+				other.refuses[0] = 500
+				renamed := w.newEndpoint(order, sinks.Abilities{KeepsOrder: true})
+				w.configure(other, renamed)
+				w.must(w.start())
+				w.must(w.push(w.newEvents(0, 10)))
+				for key := 11; w.letters(deadletter.Failed) == 0; key++ {
+					w.must(w.push(w.newEvents(0, key)))
+					time.Sleep(10 * time.Second)
+				}
+				w.must(w.stop())
+
+				renamed.name = "renamed"
+				w.configure(other, renamed)
+				w.must(w.start())
+				w.cutPower(vfstest.KeepNone) // the next start can no longer see that a sink was removed
+				w.must(w.start())
+				time.Sleep(time.Minute)
+				w.locked(func() {
+					if renamed.arrivals != renamed.firstTime || !renamed.arrived[0] {
+						w.t.Errorf("%d records have arrived %d times", renamed.firstTime, renamed.arrivals)
+					}
+				})
+				w.settle()
+			})
 		})
 	}
 }

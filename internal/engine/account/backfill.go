@@ -21,6 +21,9 @@ import (
 // A sink without an order delivers later records ahead of a failed or requeued one. Its letters of those kinds are not
 // copied, because the copy could be the last record that its key gets.
 //
+// A sink that may be a renamed one gets no copies from a sink with another order key. Its endpoint can have those
+// records and later ones, and the later ones would not be repeated after the copies.
+//
 // The tally has the state of each source, so a crash only repeats the copy:
 //
 //	Gained       the backfill is due
@@ -39,6 +42,9 @@ func KeepsOrder(o drain.Options) bool { return o.OrderKey != "" || o.NeverOverta
 
 // DeadBlocksKey reports whether a dead letter holds back the later records of its key.
 func DeadBlocksKey(o drain.Options) bool { return o.OrderKey != "" && o.NeverOvertake }
+
+// HasSameKeys reports whether the copies from one sink end on the newest record of each key at the other.
+func HasSameKeys(a, b drain.Options) bool { return a.OrderKey == b.OrderKey }
 
 // AwaitsBackfill reports whether the sink has gained a source since the last Backfill.
 func (a *Account) AwaitsBackfill() bool {

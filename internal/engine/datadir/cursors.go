@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -37,6 +38,20 @@ func Cursors(fsys vfs.FS) (map[string]map[int]cursorfile.State, error) {
 		all[LogCursor] = ofLog
 	}
 	return all, err
+}
+
+// MayBeRenamed reports whether a sink is new while another is gone. weir cannot tell that from a replacement. former is
+// the result of Cursors, and configured has the names of all cursors that are in use now.
+func MayBeRenamed(cursor string, former map[string]map[int]cursorfile.State, configured []string) bool {
+	if _, existed := former[cursor]; existed {
+		return false
+	}
+	for name := range former {
+		if name != LogCursor && !slices.Contains(configured, name) {
+			return true
+		}
+	}
+	return false
 }
 
 // CursorFile returns the path of a cursor that Cursors has found.

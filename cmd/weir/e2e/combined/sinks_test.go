@@ -175,27 +175,7 @@ func (h *history) removeSink(d *destination, variant int) {
 }
 
 func (h *history) renameSink(d *destination, variant int) {
-	h.changeSinks("renamed sink", variant, func() {
-		h.nameSink(d)
-		h.expectBackfill(d)
-	})
-}
-
-// expectBackfill notes that a renamed sink gets copies of what waits in the DLQs of the others, as a new one must. With
-// the same order key, those end on the newest record of each key. A strict sink has one order for all keys, so it
-// can end on a copy.
-func (h *history) expectBackfill(d *destination) {
-	for _, other := range h.model.sinks() {
-		if !d.isStrict() || !other.isKeyed() {
-			continue
-		}
-		for i, r := range h.model.records {
-			mayBeLetter := other.claims[i].stage < confirmed && (other.troubled || r.isStuck())
-			if mayBeLetter && d.claims[i].stage != absent {
-				d.claims[i].unordered = true
-			}
-		}
-	}
+	h.changeSinks("renamed sink", variant, func() { h.nameSink(d) })
 }
 
 func (h *history) reroute(d *destination, variant int) {

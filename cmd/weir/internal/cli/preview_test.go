@@ -14,20 +14,30 @@ func TestConfigCheckCountsTheCopiesForAnAddedOrderedSink(t *testing.T) {
 			"[sink.drain]\n%s\n", name, drain)
 	}
 	for name, c := range map[string]struct {
-		drain      string
-		getsCopies bool
+		drain        string
+		getsCopies   bool
+		mayBeRenamed bool
 	}{
-		"order key":      {keyed, true},
-		"never overtake": {"never_overtake = true", true},
-		"no order":       {"", false},
+		"order key":                  {drain: keyed, getsCopies: true},
+		"never overtake":             {drain: "never_overtake = true", getsCopies: true},
+		"no order":                   {},
+		"renamed with the same key":  {drain: keyed, mayBeRenamed: true, getsCopies: true},
+		"renamed with another order": {drain: "never_overtake = true", mayBeRenamed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const inLog = 3 // the other records of this directory are spilled
 			spilled := len(enterGolden(t, "123c9db8-spilled", 1).Deliveries) - inLog
 			text := "[admin]\nlisten = ''\n[wab]\ndir = 'data'\n" + sink("default", keyed) + sink("added", c.drain)
 			must(t, os.WriteFile("weir.toml", []byte(text), 0o600))
+			if c.mayBeRenamed {
+				nameCursors(t, "default", "former")
+			}
 
 			want := fmt.Sprintf("  - sink added will also get %d records that are in the log\n", inLog)
+			if c.mayBeRenamed {
+				want += fmt.Sprintf("  - sink former will not get %d records that wait for it. They go to the sinks "+
+					"that take their source, unless those have them\n", inLog)
+			}
 			if c.getsCopies {
 				want += fmt.Sprintf("  - sink added will also get %d records that sink default has spilled\n", spilled)
 			}
@@ -36,5 +46,15 @@ func TestConfigCheckCountsTheCopiesForAnAddedOrderedSink(t *testing.T) {
 				t.Errorf("got\n%s\nwant the preview\n%s", out, want)
 			}
 		})
+	}
+}
+
+// nameCursors makes the directory look as if sinks with those names had stopped where its single sink did.
+func nameCursors(t *testing.T, names ...string) {
+	t.Helper()
+	cursor, err := os.ReadFile("data/shard_00/cursor")
+	must(t, err)
+	for _, name := range names {
+		must(t, os.WriteFile("data/shard_00/cursor."+name, cursor, 0o600))
 	}
 }

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -33,12 +34,15 @@ func Migrations(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Migration,
 	inLog, unlisted := notPassed(data)
 	var successors []*account.Successor
 	kept := map[string]record.SourceSet{}
+	var cursors []string
 	mayBackfill := false
 	for _, s := range sinks {
+		cursors = append(cursors, cfg.CursorName(s))
 		kept[s.Name] = cfg.SourcesFor(s, plan.Numbers)
 		successors = append(successors, account.NewSuccessor(kept[s.Name], cfg.DrainOf(s), former[cfg.CursorName(s)], inLog))
 		mayBackfill = mayBackfill || successors[len(successors)-1].MayLack()
 	}
+	mayBeRenamed := func(s *config.Sink) bool { return datadir.MayBeRenamed(cfg.CursorName(s), former, cursors) }
 	names, err := datadir.Queues(data)
 	for _, name := range names {
 		sources, isConfigured := kept[name]
@@ -60,7 +64,7 @@ func Migrations(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Migration,
 			h.count(&t, func(successor int) string { return sinks[successor].Name })
 		}
 		if isConfigured && mayBackfill {
-			h.countCopies(queue, sources, sinks, successors)
+			h.countCopies(queue, sources, backfilledFrom(cfg, name, successors, mayBeRenamed))
 		}
 		queue.Close()
 		if h.Spilled+h.Parked+h.Dead+h.Staying > 0 || len(h.Gains) > 0 {
@@ -92,17 +96,31 @@ func (h *Migration) count(t *account.Transfer, nameOf func(successor int) string
 	}
 }
 
+// backfilledFrom returns, by name, the sinks that can get copies from the configured sink called origin.
+func backfilledFrom(cfg *config.Config, origin string, successors []*account.Successor,
+	mayBeRenamed func(*config.Sink) bool,
+) map[string]*account.Successor {
+	sinks := cfg.AllSinks()
+	from := sinks[slices.IndexFunc(sinks, func(s *config.Sink) bool { return s.Name == origin })]
+	takers := map[string]*account.Successor{}
+	for i, s := range sinks {
+		isLeftOut := mayBeRenamed(s) && !account.HasSameKeys(cfg.DrainOf(from), cfg.DrainOf(s))
+		if s.Name != origin && !isLeftOut {
+			takers[s.Name] = successors[i]
+		}
+	}
+	return takers
+}
+
 // countCopies counts the spilled records that stay in the queue, and that a backfill copies.
-func (h *Migration) countCopies(queue *account.Stored, kept record.SourceSet, sinks []*config.Sink,
-	successors []*account.Successor,
-) {
+func (h *Migration) countCopies(queue *account.Stored, kept record.SourceSet, takers map[string]*account.Successor) {
 	for letter, err := range queue.All() {
 		if err != nil || letter.Kind() != deadletter.Spilled || !kept.Has(letter.Source) { // the caller has the error
 			continue
 		}
-		for i, s := range sinks {
-			if s.Name != h.Sink && successors[i].Lacks(&letter) {
-				h.Gains[s.Name]++
+		for name, taker := range takers {
+			if taker.Lacks(&letter) {
+				h.Gains[name]++
 			}
 		}
 	}
