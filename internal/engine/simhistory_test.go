@@ -90,6 +90,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"records that move to another sink and back":        1001636,
 		"finished records in a segment that is unread":      1002040,
 		"the same with two shards":                          1011497,
+		"a span over a finished record that has a letter":   636754108,
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed, func(w *world) { (&history{world: w}).play() })

@@ -18,15 +18,23 @@ import (
 
 // liveOverlapsLocked counts the overlaps that are still in both places.
 func (s *Shard) liveOverlapsLocked() (n int64) {
-	finished := s.finishedLocked()
-	for pos, id := range s.overlaps {
-		if finished.Has(pos) {
-			delete(s.overlaps, pos)
-		} else if s.account.opts.Letters.Has(id) {
+	s.endOverlapsLocked(s.finishedLocked())
+	for _, id := range s.overlaps {
+		if s.account.opts.Letters.Has(id) {
 			n++
 		}
 	}
 	return n
+}
+
+// endOverlapsLocked forgets the overlaps whose records no longer wait in the log. The span of a later outcome can
+// cover them, and sparing them again would leave another record uncounted.
+func (s *Shard) endOverlapsLocked(finished tally.Ranges) {
+	for pos := range s.overlaps {
+		if finished.Has(pos) {
+			delete(s.overlaps, pos)
+		}
+	}
 }
 
 // spareOverlapsLocked takes the overlaps out of a loss or a delivery, because their letters live on.

@@ -51,6 +51,7 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 	s.account.mu.Lock()
 	defer s.account.mu.Unlock()
 	for _, o := range outcomes {
+		spans := o.Ranges
 		if o.Kind == tally.Discarded {
 			o = s.discardedLocked(o)
 		}
@@ -63,9 +64,13 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 			o = s.spareOverlapsLocked(o)
 		}
 		s.addLocked(o)
+		s.endOverlapsLocked(spans)
 	}
 	s.tally.At = pos
 	s.ConfirmWithNote(pos, marks, finished, s.tally.Note())
+	if len(s.overlaps) > 0 { // a damaged record is finished without an outcome
+		s.endOverlapsLocked(s.finishedLocked())
+	}
 }
 
 // discardedLocked completes the outcome of a discard, for which the drain counts positions and not records.
