@@ -167,7 +167,8 @@ func TestSlowAndFailingCallsDoNotDelayOthers(t *testing.T) {
 		// The concurrency doubles from four, which takes a call's time for each step.
 		{"slow", 640, 64, 1000, nil, 20 * s, 320 * s},
 		{"late", 48, 0, 1000, nil, 70 * s, 370 * s},
-		{"parked", 48, 0, 1000, nil, 130 * s, 700 * s},
+		// Five rounds have room for 48 calls, but only if the adaptive limit never yields a slot to the parked records.
+		{"parked", 44, 0, 1000, nil, 130 * s, 700 * s},
 		{"own deadline", 1000, 0, 10, ownDeadline, s, 120 * s},
 		{"slow with errors", 640, 64, 10, ownDeadline, 20 * s, 400 * s},
 		{"timeouts among fast calls", 1000, 0, 300, timesOut, ms, 2 * s},
