@@ -42,6 +42,22 @@ func TestAFailedMigrationIsRetriedForAQueueThatOpensLate(t *testing.T) {
 	})
 }
 
+func TestAReleasedSinkSendsNoLaterRecordWhileItReadsTheMigratedOnes(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		withUnopenedSpill(w)
+		w.must(w.push(w.newEvents(0, 0)))
+		time.Sleep(1500 * time.Millisecond) // between two attempts
+		w.faults.Clear()
+		slowRead := vfstest.NewGate()
+		files := datadir.DeadLetterDir(w.endpoints[0].name) + "/*"
+		w.inject(vfstest.Fault{Kinds: vfstest.OpenRead, Name: files, Gate: slowRead})
+		<-slowRead.Reached()
+		time.Sleep(5 * time.Second)
+		slowRead.Release()
+		w.settle()
+	})
+}
+
 // The backfill after the timeout has not seen those records, so it is no proof that the sink has had them.
 func TestAQueueThatOpensOnlyAtTheNextStartIsStillMigrated(t *testing.T) {
 	simulate(t, 1, func(w *world) {

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestALargeRequeueKeepsItsOrderAcrossAnOutageAndARestart(t *testing.T) {
@@ -63,6 +64,22 @@ func TestALargeRequeueThatFailsAgain(t *testing.T) {
 					t.Errorf("%d letters are delivered and %d final, of %d", got, dead, n)
 				}
 			})
+		})
+	}
+}
+
+func TestAFailedScanIsRepeatedWithAndWithoutAnOrderKey(t *testing.T) {
+	for _, orderKey := range []string{"", "{.key}"} {
+		withRig(t, func(t *testing.T, r *rig) {
+			r.add(3, deadletter.Letter{Parked: true})
+			r.route.Order.OrderKey = orderKey
+			faults := vfstest.NewInjector(r.disk.FS)
+			faults.Add(vfstest.Fault{Kinds: vfstest.OpenRead, Err: errInjected})
+			r.disk.FS = faults
+			r.start(acceptAll)
+			if got := r.after(5 * time.Minute); len(got) != 3 || len(faults.Fired()) != 1 {
+				t.Errorf("with the order key %q, delivered after %d failed reads: %v", orderKey, len(faults.Fired()), got)
+			}
 		})
 	}
 }
