@@ -173,7 +173,9 @@ func TestWhatAQueueRefusesGoesToAnotherWithinTheCall(t *testing.T) {
 		simulate(t, func(s *simulation) {
 			small, large := s.queue(3*1400, 0), s.queue(1<<20, 0)
 			sink := s.connected(small, large)
+			sink.receivers.mu.Lock()
 			sink.receivers.home.current = sink.receivers.byURL[small]
+			sink.receivers.mu.Unlock()
 			lines := make(logLines, 100)
 			sink.Abilities().LogTo(slog.New(slog.NewTextHandler(lines, nil)))
 			var payloads []string
