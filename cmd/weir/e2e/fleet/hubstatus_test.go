@@ -169,7 +169,7 @@ func TestAnEdgeReportsOnlyTheRecordsThatWaitForItsHub(t *testing.T) {
 	f.run(edge, "", "drain", "pause")
 	f.run(edge, "first\n", "push")
 	f.must(os.WriteFile(f.at("app.log"), []byte(strings.Repeat("a line\n", 5)), 0o600))
-	launchtest.Until(t, "the lines", func() bool { return f.status(edge).BacklogRecords == 6 })
+	launchtest.Until(t, "the lines", func() bool { return f.status(edge).Sinks[1].Balance.Waiting >= 5 })
 	f.run(edge, "second\n", "push")
 	launchtest.Until(t, "a report of two records", func() bool {
 		_, backlog := f.status(hub).Hubs[0].Totals()
