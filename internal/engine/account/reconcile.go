@@ -24,6 +24,7 @@ func (a *Account) unknownLocked() uint64 { return uint64(max(a.shortfallLocked()
 //	the queue has   and                                   the difference is
 //	more            the account begins now                inherited
 //	more            otherwise                             taken back: a crash came before their removal
+//	more            that does not explain them all        inherited: they come from another data directory
 //	fewer           a key is missing                      waiting for that key
 //	fewer           it was closed cleanly, or is damaged  lost
 //	fewer           otherwise                             unknown
@@ -42,10 +43,13 @@ func (a *Account) reconcileLetters() {
 		a.takeBackDelivered(surplus + gone)
 	case surplus <= 0:
 	case !first.continued:
-		first.addLocked(tally.Outcome{Kind: tally.Inherited, Records: uint64(surplus)})
+		a.inheritSurplus()
 	case !keyMissing: // otherwise the key may hide that the letters were removed
 		a.takeBackLeaving()
 		a.takeBackDelivered(-a.shortfallLocked())
+	}
+	if !keyMissing {
+		a.inheritSurplus()
 	}
 
 	store.Unknown = min(seen.Unknown, a.unknownLocked()) // an operator may have restored the files
@@ -59,6 +63,13 @@ func (a *Account) reconcileLetters() {
 		a.doubtFinishedLocked()
 	default:
 		a.noteUnknownLocked()
+	}
+}
+
+// inheritSurplus counts the letters that the tallies do not expect. Left uncounted, they would hide a later loss.
+func (a *Account) inheritSurplus() {
+	if surplus := -a.shortfallLocked(); surplus > 0 {
+		a.shards[0].addLocked(tally.Outcome{Kind: tally.Inherited, Records: uint64(surplus)})
 	}
 }
 
