@@ -69,7 +69,7 @@ func (c *connection) checkStreams(ctx context.Context, subject string, isFixed b
 		view := &streamView{config: stream.CachedInfo().Config, interest: c.interestOf(ctx, stream)}
 		view.isListDenied = c.mayList.Err() != nil
 		why := loses(stream.CachedInfo())
-		if why == "" && isFixed && view.drops(subject) {
+		if why == "" && isFixed && view.drops(subject) && !c.isCopied(ctx, name, subject) {
 			why = "drops every message, because it has interest retention and no consumer for " + subject + ": add one"
 		}
 		if why != "" {

@@ -45,6 +45,25 @@ func (c *connection) interestOf(ctx context.Context, stream jetstream.Stream) *i
 	return found
 }
 
+// isCopied reports whether a stream of this account mirrors or sources a subject of the named one. The consumer that
+// serves such a copy keeps the messages, but servers may not list it.
+func (c *connection) isCopied(ctx context.Context, name, subject string) bool {
+	copies := func(from *jetstream.StreamSource) bool {
+		return from != nil && from.Name == name && matches(cmp.Or(from.FilterSubject, ">"), subject)
+	}
+	found := false
+	for other := range c.js.StreamNames(ctx).Name() { // the lister must be read to its end
+		if found {
+			continue
+		}
+		if stream, err := c.js.Stream(ctx, other); err == nil {
+			config := &stream.CachedInfo().Config
+			found = copies(config.Mirror) || slices.ContainsFunc(config.Sources, copies)
+		}
+	}
+	return found
+}
+
 func (in *interest) add(consumer *jetstream.ConsumerConfig) {
 	filters := consumer.FilterSubjects
 	if len(filters) == 0 {

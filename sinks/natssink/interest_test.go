@@ -98,3 +98,34 @@ func TestAUserWhoMayNotListConsumersKeepsTheOtherChecks(t *testing.T) {
 		t.Errorf("with a stream in memory: %+v", o)
 	}
 }
+
+// Some servers list no consumer for a stream that copies another, although it gets the messages.
+func TestASubjectThatAnotherStreamCopiesIsNotHeld(t *testing.T) {
+	server := natstest.Start(t, "")
+	js := natstest.Connect(t, server.URL())
+	copyOf := func(name, filter string) *jetstream.StreamSource {
+		return &jetstream.StreamSource{Name: name, FilterSubject: filter}
+	}
+	for _, c := range []struct {
+		name     string
+		copy     jetstream.StreamConfig
+		mustHold bool
+	}{
+		{"mirror", jetstream.StreamConfig{Mirror: copyOf("S", "")}, false},
+		{"source", jetstream.StreamConfig{Sources: []*jetstream.StreamSource{copyOf("S", "s.x.*")}}, false},
+		{"other subject", jetstream.StreamConfig{Sources: []*jetstream.StreamSource{copyOf("S", "s.z")}}, true},
+		{"other stream", jetstream.StreamConfig{Mirror: copyOf("T", "")}, true},
+	} {
+		_ = js.DeleteStream(t.Context(), "COPY") // there is none at first
+		replaceStream(t, js, jetstream.StreamConfig{Retention: jetstream.InterestPolicy}, "s.y")
+		c.copy.Name = "COPY"
+		if _, err := js.CreateStream(t.Context(), c.copy); err != nil {
+			t.Fatal(err)
+		}
+		s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: "s.x.a"})
+		o := s.Deliver(t.Context(), sinktest.BatchOf("a"))[0]
+		if isHeld := o.Verdict == sinks.Hold; isHeld != c.mustHold {
+			t.Errorf("%s: %+v", c.name, o)
+		}
+	}
+}
