@@ -30,19 +30,32 @@ func (s *Store) Requeued() iter.Seq2[Letter, error] {
 		func(e entry) bool { return e.wait == requeued })
 }
 
-// each yields the live letters that match the filters. Compaction is suspended while it runs.
+// each yields the live letters that match the filters, each once. Compaction is suspended while it runs.
 func (s *Store) each(wantFile func(*file) bool, want func(entry) bool) iter.Seq2[Letter, error] {
 	return func(yield func(Letter, error) bool) {
 		resume := s.suspendCompaction()
 		defer resume()
+		oldest, _ := s.nextFile(0, func(f *file) bool { return !f.opaque })
+		seenInOldest := map[key]bool{} // these come again if that file is being copied
 		for f, size := s.nextFile(0, wantFile); f != nil; f, size = s.nextFile(f.number, wantFile) {
-			if !s.eachIn(f, size, 0, want, yield) {
+			yieldOnce := func(l Letter, err error) bool {
+				if err == nil && seenInOldest[keyOf(l.ID)] {
+					return true
+				}
+				if err == nil && f == oldest {
+					seenInOldest[keyOf(l.ID)] = true
+				}
+				return yield(l, err)
+			}
+			if !s.eachIn(f, size, 0, want, yieldOnce) {
 				return
 			}
 		}
 	}
 }
 
+// suspendCompaction keeps compaction from beginning with another file. A copy of the oldest file that is under way
+// goes on, so a reader must expect its letters to move.
 func (s *Store) suspendCompaction() (resume func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

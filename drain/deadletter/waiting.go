@@ -129,13 +129,19 @@ func (s *Store) read(refs []Ref, maxBytes int, want func(entry) bool) ([]*Letter
 	if len(wanted) == 0 { // any damage is elsewhere
 		return letters, nil
 	}
+	hasMoved := false
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	for k, i := range wanted {
-		isUnchanged := s.index[k] == entries[i]
+		now, isInStore := s.index[k]
+		isUnchanged := now == entries[i]
+		hasMoved = hasMoved || isInStore && !isUnchanged && want(now)
 		if isUnchanged && failed == nil {
 			failed = &CorruptError{File: fileName(entries[i].file), Reason: "the file is gone, or has lost its end"}
 		}
+	}
+	s.mu.Unlock()
+	if hasMoved { // the caller would take it for dropped, and let later letters overtake it
+		return s.read(refs, maxBytes, want)
 	}
 	return letters, failed
 }

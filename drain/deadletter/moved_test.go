@@ -1,0 +1,82 @@
+package deadletter
+
+import (
+	"iter"
+	"slices"
+	"testing"
+
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
+)
+
+// parkedStore returns a store with some parked letters of one shard, in one file.
+func parkedStore(t *testing.T) (*Store, *beforeOpen, []Letter) {
+	t.Helper()
+	disk := &beforeOpen{FS: vfstest.NewDisk()}
+	s := openStore(t, disk, Options{})
+	letters := lettersOf(0, 5, 100)
+	for i := range letters {
+		letters[i].Shard = 0
+		letters[i].Parked = true
+	}
+	add(t, s, letters...)
+	return s, disk, letters
+}
+
+// rewrite moves the letters of s to a new file. It calls begun once nothing can prevent that any more.
+func rewrite(t *testing.T, s *Store, disk *beforeOpen, begun func()) {
+	t.Helper()
+	disk.run = begun
+	if err := s.Rewrite(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
+
+// The retry queue takes a letter that is not found for dropped, and sends the next one of its key.
+func TestAReadFindsTheLettersThatACopyUnderWayMoves(t *testing.T) {
+	s, disk, want := parkedStore(t)
+	refs := s.Waiting(func(Ref, *Letter) bool { return true })
+	var got []*Letter
+	var err error
+	lookedUp, copied, read := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	rewrite(t, s, disk, func() {
+		disk.run = func() {
+			close(lookedUp)
+			<-copied
+		}
+		go func() {
+			got, err = s.ReadWaiting(refs, 1<<20)
+			close(read)
+		}()
+		<-lookedUp
+	})
+	close(copied)
+	<-read
+	isSame := func(got *Letter, want Letter) bool { return got != nil && same(*got, want) }
+	if err != nil || !slices.EqualFunc(got, want, isSame) {
+		t.Errorf("got %.300v, %v, want all %d letters", got, err, len(want))
+	}
+}
+
+func TestAListHasEachLetterOnceThatACopyUnderWayMoves(t *testing.T) {
+	s, disk, want := parkedStore(t)
+	next, stop := iter.Pull2(s.List())
+	defer stop()
+	var got []Letter
+	takeNext := func() bool {
+		l, err, ok := next()
+		if err != nil {
+			t.Error(err)
+		}
+		if ok {
+			got = append(got, l)
+		}
+		return ok
+	}
+	rewrite(t, s, disk, func() { takeNext() })
+	for more := true; more; {
+		more = takeNext()
+	}
+	if !slices.EqualFunc(got, want, same) {
+		t.Errorf("got the letters %v, want %v", idsOf(got), idsOf(want))
+	}
+}
