@@ -87,12 +87,16 @@ func (l *oneWayLoad) finish() {
 	next := make([]int, len(l.nodes))
 	for job, err := range consumer.Messages(t.Context()) {
 		weidatest.Succeed(t, err)
-		producer := int(job.Body[0] - '0')
-		if !bytes.Equal(job.Body, numbered(producer, next[producer])) {
-			t.Fatalf("got the message %.12q, want number %d of that producer", job.Body, next[producer])
+		var producer, n int
+		_, err = fmt.Sscan(string(job.Body), &producer, &n)
+		if err != nil || !bytes.Equal(job.Body, numbered(producer, n)) {
+			t.Fatalf("got the damaged message %.12q", job.Body)
+		}
+		if n != next[producer] { // the rest shows whether a message is late or lost
+			t.Errorf("got the message %.12q, want number %d of that producer", job.Body, next[producer])
 		}
 		job.Ack()
-		next[producer]++
+		next[producer] = n + 1
 		if left--; left == 0 {
 			return
 		}
