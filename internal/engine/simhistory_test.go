@@ -91,6 +91,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"finished records in a segment that is unread":      1002040,
 		"the same with two shards":                          1011497,
 		"a span over a finished record that has a letter":   636754108,
+		"a failed read of a cursor as the sources change":   810852657,
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed, func(w *world) { (&history{world: w}).play() })

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
@@ -75,7 +77,8 @@ func TestAQueueThatOpensOnlyAtTheNextStartIsStillMigrated(t *testing.T) {
 	})
 }
 
-func TestTheLossesOfEveryShardOutliveTheirSink(t *testing.T) {
+// replaceASinkWithLosses checks that the next sink reports them, even if those faults hit its start.
+func replaceASinkWithLosses(t *testing.T, faults ...vfstest.Fault) {
 	simulate(t, 1, func(w *world) {
 		w.shards = 2
 		old := w.newEndpoint(drain.Options{MaxAge: time.Minute}, sinks.Abilities{})
@@ -86,9 +89,45 @@ func TestTheLossesOfEveryShardOutliveTheirSink(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		w.must(w.stop())
 		w.configure(w.orderedEndpoint())
+		for _, f := range faults {
+			w.inject(f)
+		}
 		w.must(w.start())
 		if _, losses := w.engine.Deliveries[0].Account.Balance(nil); losses.Records() != 2 {
 			w.t.Errorf("the losses are %+v", losses)
+		}
+	})
+}
+
+func TestTheLossesOfEveryShardOutliveTheirSink(t *testing.T) { replaceASinkWithLosses(t) }
+
+func TestTheLossesOfASinkOutliveAFailedReadOfItsCursor(t *testing.T) {
+	replaceASinkWithLosses(t, vfstest.Fault{Kinds: vfstest.ReadAt, Name: "shard_00/cursor*", Err: syscall.EIO})
+}
+
+// The sink goes back in the log for the backlog of the removed one, and so passes its own spilled records again.
+func TestAnUnreadableCursorOfAnotherSinkCausesNoReportOfALoss(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		withOneSink(w)
+		removed, kept := w.endpoints[0], w.orderedEndpoint()
+		removed.outage = unreachable
+		kept.latency = removed.latency
+		kept.sources = record.SetOf(0)
+		w.configure(removed, kept)
+		withBusyKey(w)
+		awaitSpill(w)
+		if w.letters(deadletter.Spilled) == 0 {
+			w.t.Fatal("nothing is spilled")
+		}
+		w.must(w.stop())
+		kept.sources = record.SourceSet{}
+		w.configure(kept)
+		file := datadir.CursorFile(removed.name, 0)
+		w.inject(vfstest.Fault{Kinds: vfstest.ReadAt, Name: file, Err: syscall.EIO, Sticky: true})
+		w.must(w.start())
+		w.awaitIdle()
+		if b := w.balanceOf(w.engine.Deliveries[0]); b.GivenUp > 0 || b.Unknown > 0 {
+			w.t.Errorf("the balance is %+v", b)
 		}
 	})
 }

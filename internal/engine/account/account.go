@@ -40,6 +40,8 @@ type Options struct {
 	// Cursors has the sink's cursor in each shard, and Former what was stored of it before this start.
 	Cursors []Cursor
 	Former  map[int]cursorfile.State
+	// FormerIsPartial says that Former lacks the shards whose cursors could not be read.
+	FormerIsPartial bool
 	// Runs has the earlier runs of the log that any sink remembers, for an account that begins now.
 	Runs []uint64
 

@@ -100,11 +100,17 @@ func (a *Account) findOverlaps() {
 			s.overlaps[pos] = letter.ID
 		}
 		// A change of sources can make an overlap of a letter that was counted, or leave one uncounted.
-		former := a.opts.Former[s.number]
+		former, isStored := a.opts.Former[s.number]
+		isUnread := !isStored && a.opts.FormerIsPartial
 		wasOverlap := former.Needs(letter.Source, pos)
 		former.Finished = nil // reroute has dealt with those
 		switch {
 		case !s.continued:
+		case isUnread: // counting too few is better than reporting a loss that is none
+			s.tally.Gaps++
+			if takes {
+				s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
+			}
 		case takes && !former.Needs(letter.Source, pos):
 			s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
 		case wasOverlap && !takes:
