@@ -48,6 +48,11 @@ func (r *storeRig) must(err error) {
 // cutPower opens a new store on what is durable.
 func (r *storeRig) cutPower() {
 	r.disk = r.disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
+	r.reopen()
+}
+
+// reopen opens a new store on the disk as it is, as after a kill.
+func (r *storeRig) reopen() {
 	r.faults = vfstest.NewInjector(r.disk)
 	r.Store = retained.NewStore(r.faults, func() time.Time { return time.Unix(0, r.now) })
 	r.Lost = func(s retained.Segment, missing bool) { r.lost = append(r.lost, fmt.Sprint(s.Number, missing)) }
@@ -203,6 +208,23 @@ func TestSpaceIsTakenFromTheOldestSegmentsOfAnyShard(t *testing.T) {
 		}
 		r.want(600)
 	})
+}
+
+// A gap would blame a cleanup job, and fail a replay of all that is retained.
+func TestAKillDuringADeletionLeavesNoGap(t *testing.T) {
+	for killedAt := 1; killedAt <= 3; killedAt++ {
+		withStore(t, func(r *storeRig) {
+			r.keepThree()
+			r.faults.Add(vfstest.Fault{Kinds: vfstest.Mutating, At: killedAt, Sticky: true, Err: vfstest.ErrCrashed})
+			r.Free(1)
+			r.reopen()
+			if shard := r.list()[0]; shard.Segments[0].Number > shard.Horizon.Oldest {
+				r.Errorf("a kill at operation %d leaves %+v", killedAt, shard)
+			}
+			r.Trim(2 * segmentBytes)
+			r.want(200, 2, 3)
+		})
+	}
 }
 
 func TestAFileThatAnotherProgramDeletedMovesTheHorizon(t *testing.T) {

@@ -279,11 +279,24 @@ func (s *Store) deleteOldestLocked(sh *shardFiles) {
 		// A time from a clock that ran ahead would make every later range look incomplete.
 		last := min(max(seg.First, seg.Last), s.now().UnixNano())
 		sh.horizon = sh.horizon.merge(Horizon{Oldest: seg.Number + 1, Time: last})
+		s.advanceHorizonLocked(sh)
 	}
 	sh.garbage = append(sh.garbage, seg.Path)
 	_ = s.flushLocked(sh) // see Store
 	s.bytes -= seg.Size
 	s.publishLocked()
+}
+
+// advanceHorizonLocked tries to store the horizon ahead of a deletion, so that a kill between the two leaves no gap. On
+// a full disk, that may work only after the deletion, when flushLocked repeats it.
+func (s *Store) advanceHorizonLocked(sh *shardFiles) {
+	mayBeGarbage := slices.Contains(sh.garbage, sh.horizon.path(sh.number))
+	if !sh.stored.Exists() || sh.stored == sh.horizon || mayBeGarbage {
+		return
+	}
+	if s.fs.Rename(sh.stored.path(sh.number), sh.horizon.path(sh.number)) == nil {
+		sh.stored = sh.horizon
+	}
 }
 
 // flushLocked makes the directory agree with sh.
