@@ -134,7 +134,10 @@ func (s *Store) read(refs []Ref, maxBytes int, want func(entry) bool) ([]*Letter
 	for k, i := range wanted {
 		now, isInStore := s.index[k]
 		isUnchanged := now == entries[i]
-		hasMoved = hasMoved || isInStore && !isUnchanged && want(now)
+		isStillWanted := isInStore && want(now)
+		if isStillWanted && !isUnchanged {
+			hasMoved = true
+		}
 		if isUnchanged && failed == nil {
 			failed = &CorruptError{File: fileName(entries[i].file), Reason: "the file is gone, or has lost its end"}
 		}
