@@ -28,14 +28,14 @@ type prober struct {
 	sender   *send.Sender
 }
 
-// step advances the probe and the watch of each lane.
-func (r *prober) step(now time.Time) (next time.Time) {
+// step advances the probe and the watch of each lane. nextAttempt is when a probe that is loaded may be sent.
+func (r *prober) step(now time.Time) (nextStep, nextAttempt time.Time) {
 	for _, l := range r.pending.lanes.All() {
 		switch l.ProbePhase() {
 		case lane.ProbeDue:
 			r.load(l)
 		case lane.ProbeLoaded:
-			next = wait.Earliest(next, r.send(l, now))
+			nextAttempt = wait.Earliest(nextAttempt, r.send(l, now))
 		}
 		if !r.pending.outbox.hasLane(l) {
 			continue
@@ -44,9 +44,9 @@ func (r *prober) step(now time.Time) (next time.Time) {
 		if probeIsDue {
 			r.load(l)
 		}
-		next = wait.Earliest(next, again)
+		nextStep = wait.Earliest(nextStep, again)
 	}
-	return next
+	return nextStep, nextAttempt
 }
 
 // candidates returns the records of the log that could be a probe for a lane, given its oldest sub-batch.

@@ -192,11 +192,11 @@ func (s *session) deliver(now time.Time) (nextStep, nextAttempt time.Time) {
 		s.busyKeys.step(now),
 		s.scanner.step(now),
 		s.hangs.step(now),
-		s.prober.step(now),
-		s.fresh.step(now),
 	)
+	nextWatch, nextProbe := s.prober.step(now)
+	nextStep = wait.Earliest(nextStep, nextWatch, s.fresh.step(now))
 	stuckBefore := s.pending.keys.StuckKeys()
-	nextAttempt = s.dispatcher.step(now)
+	nextAttempt = wait.Earliest(nextProbe, s.dispatcher.step(now))
 	if s.pending.keys.StuckKeys() > stuckBefore { // the keySpiller has not seen these
 		nextStep = now
 	}
