@@ -343,3 +343,36 @@ func TestARenamedSinkGetsNoCopyFromASinkWithAnotherOrder(t *testing.T) {
 		})
 	}
 }
+
+func TestASinkThatRegainsASourceWithoutAKeyCountsItsLettersOnce(t *testing.T) {
+	returns := map[string]func(*world){
+		"while it runs": (*world).restoreKeys,
+		"at the next start": func(w *world) {
+			w.must(w.stop())
+			w.lacksKeys = false
+			w.must(w.start())
+		},
+		"after another start": func(w *world) {
+			w.must(w.stop())
+			w.must(w.start())
+			w.restoreKeys()
+		},
+	}
+	for name, returnKey := range returns {
+		for _, wait := range []time.Duration{time.Minute, readTimeout + time.Minute} {
+			t.Run(fmt.Sprint(name, "/", wait), func(t *testing.T) {
+				simulate(t, 1, func(w *world) {
+					w.addKey()
+					regaining(w)
+					w.addKey()
+					w.lacksKeys = true
+					w.period.changedWithoutKeys = true
+					w.must(w.start())
+					time.Sleep(wait)
+					returnKey(w)
+					w.settle()
+				})
+			})
+		}
+	}
+}

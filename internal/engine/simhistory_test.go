@@ -83,15 +83,17 @@ func TestEngineHistories(t *testing.T) {
 // These seeds stand for their cases only as long as the histories draw the same steps.
 func TestHistoriesThatFoundABug(t *testing.T) {
 	for name, seed := range map[string]uint64{
-		"damage at the end of a retired segment":            33942431,
-		"damage at the end of a segment without its footer": 1002446,
-		"a dead letter that needs a missing key":            33943373,
-		"damage to the DLQ after earlier damage":            1001719,
-		"records that move to another sink and back":        1001636,
-		"finished records in a segment that is unread":      1002040,
-		"the same with two shards":                          1011497,
-		"a span over a finished record that has a letter":   636754108,
-		"a failed read of a cursor as the sources change":   810852657,
+		"damage at the end of a retired segment":             33942431,
+		"damage at the end of a segment without its footer":  1002446,
+		"a dead letter that needs a missing key":             33943373,
+		"damage to the DLQ after earlier damage":             1001719,
+		"records that move to another sink and back":         1001636,
+		"finished records in a segment that is unread":       1002040,
+		"the same with two shards":                           1011497,
+		"a span over a finished record that has a letter":    636754108,
+		"a failed read of a cursor as the sources change":    810852657,
+		"a sink gains a source while its letters are locked": 936020896,
+		"a start fails halfway as the sources change":        787790266,
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, seed, func(w *world) { (&history{world: w}).play() })

@@ -96,6 +96,28 @@ func rerouted(w *world) {
 	w.configure(first, second)
 }
 
+// regaining gives a sink a source again of which it still has a dead letter. The sink goes back in the log for the
+// backlog of a removed one, which has the record of that letter.
+func regaining(w *world) {
+	removed := w.orderedEndpoint()
+	removed.outage = unreachable
+	kept := w.newEndpoint(drain.Options{BatchRecords: 1}, sinks.Abilities{OneByOne: true})
+	kept.refuses[0] = 400
+	w.configure(removed, kept)
+	w.must(w.start())
+	for w.letters(deadletter.Dead) == 0 { // the first record dies once others have been accepted
+		w.must(w.push(w.newEvents(0, 0)))
+		time.Sleep(10 * time.Second)
+	}
+	w.must(w.stop())
+	kept.sources = record.SetOf(1)
+	w.configure(removed, kept)
+	w.must(w.start())
+	w.must(w.stop())
+	kept.sources = record.SourceSet{}
+	w.configure(kept)
+}
+
 // removeAllButLast lets the last sink get ahead, and then makes it the successor of the others.
 func removeAllButLast(w *world) {
 	if len(w.endpoints) > 1 {
@@ -118,6 +140,7 @@ func phases() []phase {
 		{"added sink", withSecondSink, startBriefly},
 		{"renamed sink", renamed, startBriefly},
 		{"rerouted source", rerouted, startBriefly},
+		{"regained source", regaining, startBriefly},
 		{"stop", spilling, func(w *world) { _ = w.stop() }},
 	}
 }

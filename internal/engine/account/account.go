@@ -154,6 +154,7 @@ func (s *Shard) reroute() {
 	if had := sourcesOf(former); hashOf(had) == t.Sources {
 		t.Reroute(had, s.account.opts.Sources, oldest)
 	} else { // the cursor was stored with other routes, but without its tally
+		s.lacksFormerRoutes = true
 		t.Restart(oldest)
 		t.Gained = tally.BitsOf(s.account.opts.Sources)
 	}

@@ -2,122 +2,14 @@ package account
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 )
-
-// An overlap is a letter whose record also waits in the log, as after a crash that came before the cursor was stored.
-// It counts once, as a letter.
-
-// liveOverlapsLocked counts the overlaps that are still in both places.
-func (s *Shard) liveOverlapsLocked() (n int64) {
-	s.endOverlapsLocked(s.finishedLocked())
-	for _, id := range s.overlaps {
-		if s.account.opts.Letters.Has(id) {
-			n++
-		}
-	}
-	return n
-}
-
-// endOverlapsLocked forgets the overlaps whose records no longer wait in the log. The span of a later outcome can
-// cover them, and sparing them again would leave another record uncounted.
-func (s *Shard) endOverlapsLocked(finished tally.Ranges) {
-	for pos := range s.overlaps {
-		if finished.Has(pos) {
-			delete(s.overlaps, pos)
-		}
-	}
-}
-
-// spareOverlapsLocked takes the overlaps out of a loss or a delivery, because their letters live on.
-func (s *Shard) spareOverlapsLocked(o tally.Outcome) tally.Outcome {
-	var spared tally.Ranges
-	for pos, id := range s.overlaps {
-		if tally.Ranges(o.Ranges).Has(pos) && s.account.opts.Letters.Has(id) {
-			spared = append(spared, tally.Run(pos, 1))
-		}
-	}
-	if len(spared) == 0 {
-		return o
-	}
-	n := min(spared.Count(), o.Records)
-	s.addLocked(tally.Outcome{Kind: tally.Passed, Records: n})
-	o.Records -= n
-	o.Ranges = tally.Ranges(o.Ranges).Without(tally.Union(spared))
-	return o
-}
-
-// backlogsLocked returns the backlog of each shard that has one.
-func (a *Account) backlogsLocked() map[*Shard]tally.Ranges {
-	backlogs := map[*Shard]tally.Ranges{}
-	for _, s := range a.shards {
-		if backlog, _ := s.backlogLocked(); len(backlog) > 0 {
-			backlogs[s] = backlog
-		}
-	}
-	return backlogs
-}
-
-// possibleBacklogsLocked is like backlogsLocked, with the segments that the log has yet to read. A letter from such a
-// segment proves that its record is there.
-func (a *Account) possibleBacklogsLocked() map[*Shard]tally.Ranges {
-	backlogs := a.backlogsLocked()
-	for _, s := range a.shards {
-		var unread tally.Ranges
-		for _, seg := range s.log.SegmentStates(math.MaxInt) {
-			if seg.Records == 0 && !seg.Active {
-				unread.Add(wab.Range{From: wab.Position{Segment: seg.Number}, To: wab.Position{Segment: seg.Number + 1}})
-			}
-		}
-		if waiting := unread.Without(s.finishedLocked()); len(waiting) > 0 {
-			backlogs[s] = tally.Union(backlogs[s], waiting)
-		}
-	}
-	return backlogs
-}
-
-// findOverlaps reads the letters, and notes those that are overlaps.
-func (a *Account) findOverlaps() {
-	backlogs := a.possibleBacklogsLocked()
-	if len(backlogs) == 0 {
-		return
-	}
-	for letter, err := range a.opts.Letters.List() {
-		s, pos := a.place(letter.Segment, letter.Index)
-		if err != nil || !backlogs[s].Has(pos) || s.isForeign(letter.Segment) { // the store reports its own damage
-			continue
-		}
-		takes := s.takes(letter.Source, pos)
-		if takes {
-			s.overlaps[pos] = letter.ID
-		}
-		// A change of sources can make an overlap of a letter that was counted, or leave one uncounted.
-		former, isStored := a.opts.Former[s.number]
-		isUnread := !isStored && a.opts.FormerIsPartial
-		wasOverlap := former.Needs(letter.Source, pos)
-		former.Finished = nil // reroute has dealt with those
-		switch {
-		case !s.continued:
-		case isUnread: // counting too few is better than reporting a loss that is none
-			s.tally.Gaps++
-			if takes {
-				s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
-			}
-		case takes && !former.Needs(letter.Source, pos):
-			s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
-		case wasOverlap && !takes:
-			s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: 1})
-		}
-	}
-}
 
 // observeLettersLocked keeps the count of the letters in the tally, where version 1.2.0 expects it after a rollback.
 func (a *Account) observeLettersLocked() {
@@ -132,7 +24,9 @@ func (a *Account) observeLettersLocked() {
 // Unlock calls reread, which reads the letters with new keys, and counts again what those keys had hidden.
 func (a *Account) Unlock(reread func()) {
 	before := a.opts.Letters.Stats().Letters
+	backlogs := a.backlogsBehindHiddenLetters()
 	reread()
+	inBacklog := a.lettersIn(backlogs)
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	store := &a.shards[0].tally.Store
@@ -140,10 +34,21 @@ func (a *Account) Unlock(reread func()) {
 	if len(a.opts.Codec.Missing()) == 0 {
 		store.Locked = 0
 	}
+	a.countOnceLocked(noteOverlapsLocked(inBacklog), store.Unknown)
 	for _, s := range a.shards {
 		s.scanned.outdate()
 		s.noteLocked()
 	}
+}
+
+// backlogsBehindHiddenLetters returns where the records of the letters that a key hides may wait, if it hides any.
+func (a *Account) backlogsBehindHiddenLetters() map[*Shard]tally.Ranges {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.shards[0].tally.Store.Locked == 0 {
+		return nil
+	}
+	return a.possibleBacklogsLocked()
 }
 
 // Leaving counts letters that are about to leave the store undelivered. It may be repeated after a failure.

@@ -29,13 +29,15 @@ func (a *Account) unknownLocked() uint64 { return uint64(max(a.shortfallLocked()
 //	fewer           it was closed cleanly, or is damaged  lost
 //	fewer           otherwise                             unknown
 func (a *Account) reconcileLetters() {
-	a.findOverlaps()
 	first := a.shards[0]
+	keyMissing := len(a.opts.Codec.Missing()) > 0
+	keyIsBack := first.tally.Store.Locked > 0 && !keyMissing
+	doubtful := a.findOverlaps(keyIsBack)
 	now, seen := a.opts.Letters.Stats(), first.tally.Store
 	store := &first.tally.Store
 	*store = tally.Store{Letters: uint64(now.Letters), Damages: uint64(now.Damages)}
 	store.AcknowledgedDamages = min(seen.AcknowledgedDamages, store.Damages)
-	keyMissing := len(a.opts.Codec.Missing()) > 0
+	a.countOnceLocked(doubtful, seen.Unknown)
 
 	switch surplus := -a.shortfallLocked(); {
 	case slices.ContainsFunc(a.shards, func(s *Shard) bool { return s.tally.Inferred }):

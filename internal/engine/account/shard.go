@@ -36,6 +36,8 @@ type Shard struct {
 	number    int
 	log       *wab.Shard
 	continued bool // the tally is from an earlier run
+	// lacksFormerRoutes says that the last start stored other routes, and ended before it stored their tally.
+	lacksFormerRoutes bool
 
 	// Guarded by account.mu:
 	tally    tally.Tally

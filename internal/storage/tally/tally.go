@@ -88,7 +88,7 @@ type Tally struct {
 	Delivered uint64
 	// Inferred means that version 1.2.0 stored the tally. It did not count deliveries, so Delivered is an upper bound.
 	Inferred bool
-	// Gaps is how often the cursor was found to have been stored without the tally.
+	// Gaps is how often the counts may have fallen behind, as when the cursor was stored without the tally.
 	Gaps uint64
 
 	At segfile.Position // the cursor
