@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -225,6 +226,25 @@ func TestAKillDuringADeletionLeavesNoGap(t *testing.T) {
 			r.want(200, 2, 3)
 		})
 	}
+}
+
+// An interrupted rename can leave the horizon under two names, and the start discards the one that it reads first.
+func TestTheHorizonOutlivesTheDeletionOfItsSecondName(t *testing.T) {
+	withStore(t, func(r *storeRig) {
+		r.keepThree()
+		ahead := segfile.Name{Number: 2}.Stem() + ".retained1-horizon-2-3-200" + segfile.TempSuffix
+		r.must(vfs.WriteFile(r.disk, segfile.ShardDir(0)+"/"+ahead, func(vfs.File) error { return nil }))
+		entries, err := r.disk.ReadDir(segfile.ShardDir(0))
+		r.must(err)
+		slices.SortFunc(entries, func(a, b vfs.Entry) int { return strings.Compare(b.Name, a.Name) })
+		r.Store = retained.NewStore(r.disk, func() time.Time { return time.Unix(0, r.now) })
+		r.Load(0, entries)
+		r.must(r.disk.Remove(segfile.ShardDir(0) + "/" + ahead)) // as by a deletion that reports an error
+		r.Free(1)
+		if got := r.list()[0].Horizon; got.Oldest != 2 || got.Time != 200 {
+			r.Errorf("the horizon is %+v", got)
+		}
+	})
 }
 
 func TestAFileThatAnotherProgramDeletedMovesTheHorizon(t *testing.T) {
