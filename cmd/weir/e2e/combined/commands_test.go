@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -183,6 +184,9 @@ func (h *history) replay(d *destination, _ int) {
 	h.checkReplayStatus(replaySucceeds, d, status, output)
 }
 
+// omittedProblems is the line that ends a long list of problems. It is no problem of its own.
+var omittedProblems = regexp.MustCompile(`\n *and \d+ more`)
+
 // checkReplayStatus lets a replay to a healthy endpoint fail only for the limits that the manual names.
 func (h *history) checkReplayStatus(r rule, d *destination, status int, output string) {
 	if !h.model.applies(r, d, status == 0 || !h.hadDiskFault) || status == 0 {
@@ -190,6 +194,7 @@ func (h *history) checkReplayStatus(r rule, d *destination, status int, output s
 	}
 	_, problems, _ := strings.Cut(output, "the replay is incomplete:\n")
 	problems, _, _ = strings.Cut(problems, "To continue")
+	problems = omittedProblems.ReplaceAllString(problems, "")
 	for problem := range strings.SplitSeq(strings.TrimSpace(problems), "\n") {
 		isConflict := h.hasMerged && strings.Contains(problem, "another data directory")
 		lostRace := r == replaySucceeds && strings.Contains(problem, "deleted during the replay")
