@@ -65,13 +65,14 @@ type Account struct {
 	discarding sync.Mutex // held during Discard
 	inheriting sync.Mutex // held during Inherit
 
-	mu           sync.Mutex // guards the shards too; never held during I/O
-	discardAs    tally.Kind
-	closed       bool
-	lastAccepted time.Time
-	redelivered  int64              // letters, since the start
-	lostLetters  int64              // the part of the store's Stats.Lost that the tally has
-	removing     map[record.ID]bool // the letters in Shard.acceptedEarly that are about to leave the store
+	mu            sync.Mutex // guards the shards too; never held during I/O
+	discardAs     tally.Kind
+	closed        bool
+	lastAccepted  time.Time
+	unstoredSince time.Time          // since when the counts of accepted letters could not be saved; zero if they could
+	redelivered   int64              // letters, since the start
+	lostLetters   int64              // the part of the store's Stats.Lost that the tally has
+	removing      map[record.ID]bool // the letters in Shard.acceptedEarly that are about to leave the store
 }
 
 // Open continues a sink's account, or begins one with its backlog and letters. Its drain must not be running.

@@ -2,6 +2,7 @@ package account
 
 import (
 	"cmp"
+	"errors"
 	"time"
 
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -16,6 +17,10 @@ import (
 //	a record of the log    a letter                    when that letter is accepted
 //	a letter               none                        on disk, before the letter is removed
 //	a letter               a record that is unfinished when the drain finishes that record
+
+// countPatience is how long the removal of accepted letters waits for a cursor that cannot be saved. After that, the
+// progress of the queue is worth more than a count that survives a crash.
+const countPatience = 5 * time.Second
 
 // LastAccepted returns when the endpoint last accepted a record, or zero if it has not since the start.
 func (a *Account) LastAccepted() time.Time {
@@ -36,10 +41,10 @@ func (a *Account) LettersAccepted() int64 {
 func (s *Shard) Redelivered(letters []record.Record, remove func() error) error {
 	a := s.account
 	counted := a.countRedelivered(letters)
-	for shard := range counted {
-		_ = shard.StoreCursor() // the log reports the failure, and delivery must go on
+	err := a.storeCounts(counted)
+	if err == nil {
+		err = remove()
 	}
-	err := remove()
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -54,6 +59,25 @@ func (s *Shard) Redelivered(letters []record.Record, remove func() error) error 
 			}
 		}
 		shard.noteLocked()
+	}
+	return err
+}
+
+// storeCounts saves the cursors of those shards. Once that has failed for countPatience, only the log reports it.
+func (a *Account) storeCounts(counted map[*Shard][]record.ID) (err error) {
+	for shard := range counted {
+		err = errors.Join(err, shard.StoreCursor())
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case len(counted) == 0:
+	case err == nil:
+		a.unstoredSince = time.Time{}
+	case a.unstoredSince.IsZero():
+		a.unstoredSince = time.Now()
+	case time.Since(a.unstoredSince) >= countPatience:
+		return nil
 	}
 	return err
 }

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -43,6 +45,42 @@ func TestAnExpiredLetterCountsOnceIfItsRemovalIsRepeated(t *testing.T) {
 	if got, want := s.describe(), "5 = 4 waiting + 1 expired!"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
+}
+
+func TestAKillSoonAfterAFailedSaveOfACursorLeavesNoRecordUnknown(t *testing.T) {
+	s := newScript(t)
+	r := s.records[0]
+	s.play("park 1, save")
+	s.cursor.failure = errDisk
+	_ = s.redeliver(r, func() error { return s.remove(r) })
+	s.cursor.failure = nil
+	s.play("crash, redeliver 1")
+	if got, want := s.describe(), "5 = 1 delivered + 4 waiting"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestACursorThatCannotBeSavedDelaysTheRemovalOfLettersOnlyOnce(t *testing.T) {
+	s := newScript(t)
+	s.play("park 1, park 2, park 3, save")
+	synctest.Test(t, func(t *testing.T) {
+		wantRemoval := func(r record.Record, want error) {
+			t.Helper()
+			if err := s.redeliver(r, func() error { return nil }); !errors.Is(err, want) {
+				t.Errorf("record %d: got %v, want %v", r.Index, err, want)
+			}
+		}
+		s.cursor.failure = errDisk
+		wantRemoval(s.records[0], errDisk)
+		time.Sleep(countPatience)
+		wantRemoval(s.records[0], nil)
+		wantRemoval(s.records[1], nil)
+
+		s.cursor.failure = nil
+		wantRemoval(s.records[2], nil)
+		s.cursor.failure = errDisk
+		wantRemoval(s.records[2], errDisk)
+	})
 }
 
 func TestDamageToARecordThatWasDeliveredAheadOfTheCursorIsNoLoss(t *testing.T) {
