@@ -273,9 +273,13 @@ func (c *File) writeSlot(st State) error {
 	which := c.generation % 2
 	c.slots[which] = slotState{} // until it is synced
 	slot := c.appendSlot(make([]byte, 0, fixedBytes+MaxMarks*markBytes+4), st)
-	c.writeNote(st.Note)
+	noteErr := c.writeNote(st.Note)
 	if _, err := c.file.WriteAt(slot, int64(which)*slotBytes); err != nil {
 		return fmt.Errorf("wab: write cursor: %w", err)
+	}
+	if noteErr != nil { // the disk has just taken the slot, so its error may be over
+		// The first note needs free space, and the cursor must move without any. Load reports the note as stale.
+		_ = c.writeNote(st.Note)
 	}
 	return nil
 }

@@ -32,12 +32,12 @@ const (
 func noteOffset(slot uint64) int64 { return int64(2+slot) * slotBytes }
 
 // writeNote writes the note for the slot of the current generation.
-func (c *File) writeNote(n Note) {
+func (c *File) writeNote(n Note) error {
 	if len(n.Data) > maxNoteBytes {
-		return
+		return nil
 	}
 	if len(n.Data) == 0 && !c.hasNotes {
-		return
+		return nil
 	}
 	if !c.hasNotes {
 		// Later notes then need no free space. If this fails, each note tries for itself.
@@ -53,8 +53,8 @@ func (c *File) writeNote(n Note) {
 	binary.LittleEndian.PutUint16(b[21:], uint16(len(n.Data)))
 	b = append(b, n.Data...)
 	binary.LittleEndian.PutUint32(b, crc32.Checksum(b[4:], crc32.MakeTable(crc32.Castagnoli)))
-	// The first note needs free space, and the cursor must move without any. Load reports the note as stale.
-	_, _ = c.file.WriteAt(b, noteOffset(c.generation%2))
+	_, err := c.file.WriteAt(b, noteOffset(c.generation%2))
+	return err
 }
 
 // readNote returns the note of the slot that was loaded, or else the newest one as stale.

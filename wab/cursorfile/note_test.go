@@ -3,6 +3,7 @@ package cursorfile
 import (
 	"errors"
 	"reflect"
+	"syscall"
 	"testing"
 
 	"github.com/weir-agent/weir/wab/segfile"
@@ -39,6 +40,24 @@ func TestANoteGoesBackWithItsCursor(t *testing.T) {
 				t.Errorf("%s lost: got %+v", name, got)
 			}
 		}
+	}
+}
+
+func TestASaveDuringABriefDiskErrorKeepsItsNote(t *testing.T) {
+	faults := vfstest.NewInjector(vfstest.NewDisk())
+	file := New(faults, "cursor", 1, 0)
+	save := func(n byte) {
+		st := State{Next: segfile.Position{Segment: 1, Index: uint64(n)}, Note: Note{Data: []byte{n}}}
+		if err := file.Save(st); err != nil {
+			t.Fatal(err)
+		}
+	}
+	save(1)
+	faults.Add(vfstest.Fault{Kinds: vfstest.WriteAt, At: 1, Err: syscall.EIO})
+	save(2)
+	got, err := file.Load()
+	if err != nil || len(faults.Fired()) != 1 || !reflect.DeepEqual(got.Note, Note{Data: []byte{2}}) {
+		t.Errorf("after the faults %v, got %+v and %v", faults.Fired(), got, err)
 	}
 }
 
