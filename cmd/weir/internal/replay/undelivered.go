@@ -62,7 +62,8 @@ func readCursors(o Options) (map[int]cursorfile.State, error) {
 	return cursors, nil
 }
 
-// readUndelivered returns the ranges by shard.
+// readUndelivered returns the ranges by shard. It must follow the listing of the segments, and cursors must precede
+// that: a segment can be retained meanwhile, and then only the queue or a later tally has its undelivered records.
 func readUndelivered(o Options, w window, cursors map[int]cursorfile.State) (map[int]undeliveredRanges, error) {
 	if !o.OnlyDelivered {
 		return nil, nil
@@ -76,11 +77,15 @@ func readUndelivered(o Options, w window, cursors map[int]cursorfile.State) (map
 	if err != nil {
 		return nil, err
 	}
+	later, err := readCursors(o) // likewise for a letter that expires
+	if err != nil {
+		return nil, err
+	}
 	all := map[int]undeliveredRanges{}
 	for shard, cursor := range cursors {
 		all[shard] = undeliveredRanges{
 			waiting: waiting(cursor), spilled: spilled[shard], deadLetters: others[shard],
-			givenUp: tally.Union(givenUp(cursor), drops[shard]),
+			givenUp: tally.Union(givenUp(cursor), givenUp(later[shard]), drops[shard]),
 		}
 	}
 	return all, nil
