@@ -97,6 +97,11 @@ func startMosquitto(t *testing.T, creds *credentials) remote {
 	}
 }
 
+// rabbitHeartbeat is in seconds. Over TLS, RabbitMQ 3 sometimes misses that a killed client's socket has closed. It
+// then holds that AMQP 1.0 client's messages for six intervals, which by default is longer than a test waits.
+// AMQP 0-9-1 clients ask for this interval anyway.
+const rabbitHeartbeat = 10
+
 func startRabbitMQ(t *testing.T, creds *credentials) remote {
 	sinktest.Program(t, "rabbitmq-server", installServers)
 	dir, address, names, inner := t.TempDir(), testaddr.Reserve(t), testaddr.Reserve(t), testaddr.Reserve(t)
@@ -106,8 +111,9 @@ func startRabbitMQ(t *testing.T, creds *credentials) remote {
 		"ssl_options.cacertfile = %s\n"+
 		"ssl_options.certfile = %s\nssl_options.keyfile = %s\nssl_options.verify = verify_peer\n"+
 		"ssl_options.fail_if_no_peer_cert = false\nssl_cert_login_from = common_name\nauth_mechanisms.1 = PLAIN\n"+
-		"auth_mechanisms.2 = EXTERNAL\ndefault_user = %s\ndefault_pass = %s\nmax_message_size = %d\n",
-		address, creds.ca, creds.cert, creds.key, login, password, serverLimit))
+		"auth_mechanisms.2 = EXTERNAL\ndefault_user = %s\ndefault_pass = %s\nmax_message_size = %d\n"+
+		"heartbeat = %d\n",
+		address, creds.ca, creds.cert, creds.key, login, password, serverLimit, rabbitHeartbeat))
 	plugins := filepath.Join(dir, "plugins")
 	sinktest.WriteFile(t, plugins, "[rabbitmq_auth_mechanism_ssl, rabbitmq_amqp1_0].\n")
 	environment := append(os.Environ(), "HOME="+dir, "ERL_EPMD_PORT="+port(names), "ERL_EPMD_ADDRESS=127.0.0.1",
