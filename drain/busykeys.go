@@ -8,8 +8,8 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/send"
-	"github.com/weir-agent/weir/internal/order"
-	"github.com/weir-agent/weir/internal/threshold"
+	"github.com/weir-agent/weir/internal/delivery/order"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 )
 
 // busyKeys moves a key to the retry queue before its records fill the window, although none of them is parked. It

@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 )
 
 // callMover stores the records of a call that is still in flight, and hands the call to the retry queue. A request can

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/window"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // coalesce returns p with the next records of its lane, up to a whole batch. At a hub, a batch has only a few records

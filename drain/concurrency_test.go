@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 )
 

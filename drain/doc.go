@@ -10,7 +10,7 @@
 //
 // Order: a shard's batches are first sent in order, but several at a time, so they can arrive in any
 // order. With Options.NeverOvertake, a record is sent only after all earlier ones are finished. With
-// Options.OrderKey, that holds among the records of each key. Package internal/order has the table of
+// Options.OrderKey, that holds among the records of each key. Package internal/delivery/order has the table of
 // all settings, and says which request comes next.
 //
 // Stable batches: a batch that is retried whole has the same records and the same key. The

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/source"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // freshTurns divides the calls of a lane between new records and the backlog, while both are waiting. The first row

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/histogram"
-	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )

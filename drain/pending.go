@@ -9,9 +9,9 @@ import (
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/window"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/threshold"
 )
 
 // pending is the records of a shard that have been read and are not acknowledged. Each is either in a sub-batch of the

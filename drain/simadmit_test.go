@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 )
 

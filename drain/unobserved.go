@@ -3,7 +3,7 @@ package drain
 import (
 	"log/slog"
 
-	"github.com/weir-agent/weir/internal/eventlog"
+	"github.com/weir-agent/weir/internal/delivery/eventlog"
 )
 
 // lossLog logs the losses that no callback of an Observer reports. With a nil logger, it does nothing.

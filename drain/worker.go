@@ -9,7 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 )
 
 // worker is a goroutine of the drain: that of a shard, or that of the retry queue. It survives a panic in its loop.

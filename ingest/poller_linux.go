@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/epoll"
+	"github.com/weir-agent/weir/internal/system/epoll"
 )
 
 // poller serves a shard's synchronous producers, such as the workers of a web application, from one

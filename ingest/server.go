@@ -14,7 +14,7 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/internal/stages"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
 // Server listens on one socket and serves its connections. It is safe for concurrent use.

@@ -49,7 +49,7 @@ lint-go: ## check the Go code: formatting, vet and staticcheck
 	$(GO) run $(STATICCHECK) -tags $(NO_SINKS) -checks inherit,-U1000 $(SECOND_PASS)
 	@$(MAKE) --no-print-directory lint-macos lint-libraries
 
-PORTABLE := ./clients/go ./spool ./wab ./wab/vfs ./drain ./sinks/httpsink ./internal/ownership
+PORTABLE := ./clients/go ./spool ./wab ./wab/vfs ./drain ./sinks/httpsink ./internal/system/ownership
 
 lint-libraries: ## vet the Go client, spool, wab, drain and the HTTP sink for Windows and FreeBSD
 	GOOS=windows GOARCH=amd64 $(GO) vet $(PORTABLE)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/quarantine"

@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-agent/weir/internal/eventlog"
+	"github.com/weir-agent/weir/internal/delivery/eventlog"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/wallog"
 	"github.com/weir-agent/weir/wab/chain"

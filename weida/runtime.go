@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/freebind"
+	"github.com/weir-agent/weir/internal/system/freebind"
 	"github.com/weir-agent/weir/weida/identity"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/redial"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/linkgroup"
+	"github.com/weir-agent/weir/internal/messaging/linkgroup"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"

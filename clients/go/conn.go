@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/socketpath"
-	"github.com/weir-agent/weir/internal/tlsdial"
+	"github.com/weir-agent/weir/internal/system/socketpath"
+	"github.com/weir-agent/weir/internal/system/tlsdial"
 )
 
 // replyBufferBytes fits many replies, and always at least one.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
 const errRefused = syscall.ECONNREFUSED

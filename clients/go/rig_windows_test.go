@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/system/tlsdial"
 	"github.com/weir-agent/weir/internal/test/certtest"
-	"github.com/weir-agent/weir/internal/tlsdial"
 )
 
 // listen serves the scripts over TLS. cmd/weir/e2e/windows tests the client against the daemon.

@@ -31,8 +31,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"

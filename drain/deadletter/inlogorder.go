@@ -6,7 +6,7 @@ import (
 	"path"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/threshold"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/wab/segfile"
 )
 

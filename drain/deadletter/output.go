@@ -7,8 +7,8 @@ import (
 	"io"
 	"syscall"
 
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/readback"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"

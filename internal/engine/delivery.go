@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/observe"
-	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 )

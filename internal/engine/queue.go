@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

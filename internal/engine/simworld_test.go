@@ -18,9 +18,9 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/wab"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/stages"
 )
 

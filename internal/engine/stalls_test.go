@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/glossary"
+	"github.com/weir-agent/weir/internal/base/glossary"
 )
 
 // Value is the effective value of a key.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 )
 
 // suspendedAfter is the gap between two calls of a Watch from which the process counts as having been suspended.

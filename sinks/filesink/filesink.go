@@ -26,9 +26,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/opening"
-	"github.com/weir-agent/weir/internal/ownership"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storage/userdir"
+	"github.com/weir-agent/weir/internal/system/ownership"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/wab/vfs"

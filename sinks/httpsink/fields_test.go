@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

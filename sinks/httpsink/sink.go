@@ -22,8 +22,8 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/positions"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
-	"github.com/weir-agent/weir/internal/signing"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink/internal/outcome"
 	"github.com/weir-agent/weir/sinks/httpsink/internal/preset"

@@ -18,7 +18,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/opening"
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/internal/patience"

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/secretfile"
+	"github.com/weir-agent/weir/internal/system/secretfile"
 )
 
 func TestTLSFilesMayBeginWithAByteOrderMark(t *testing.T) {

@@ -6,8 +6,8 @@ package setup
 import (
 	"crypto/tls"
 
-	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // ConfigError is a configuration error found while connecting, in a section's options or in a resource

@@ -3,7 +3,7 @@ package weidasink
 import (
 	"time"
 
-	"github.com/weir-agent/weir/internal/steer"
+	"github.com/weir-agent/weir/internal/messaging/steer"
 )
 
 // standbyReportEvery limits the reports to a receiver that has not got the latest batch.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/steer"
+	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/wab/record"

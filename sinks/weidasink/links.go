@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/steer"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida"
 )
 

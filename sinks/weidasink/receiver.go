@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/steer"
+	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida"
 )
 

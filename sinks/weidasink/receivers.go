@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/steer"
+	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida"
 )
 

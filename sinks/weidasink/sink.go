@@ -28,7 +28,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"

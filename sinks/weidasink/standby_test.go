@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/sinktest"
 	"github.com/weir-agent/weir/weida"

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/internal/pending"
 	"github.com/weir-agent/weir/wab"

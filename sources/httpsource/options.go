@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
-	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 )

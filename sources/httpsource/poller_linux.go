@@ -13,7 +13,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/epoll"
+	"github.com/weir-agent/weir/internal/system/epoll"
 )
 
 const (

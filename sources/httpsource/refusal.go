@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
-	"github.com/weir-agent/weir/internal/signing"
 )
 
 // Refusal describes a request or a connection that the source turned away.

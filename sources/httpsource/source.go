@@ -22,9 +22,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/stages"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/sources"
 )
 

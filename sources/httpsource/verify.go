@@ -7,10 +7,10 @@ import (
 	"net/textproto"
 	"time"
 
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
-	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // unchecked is the Refusal.Signature of a sender that was refused for another reason before it had proved anything.

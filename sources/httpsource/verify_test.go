@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
-	"github.com/weir-agent/weir/internal/signing"
 )
 
 const event = `{"id": "evt_1"}`

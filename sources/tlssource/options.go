@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // pinPrefix marks an entry of Options.Clients as a pinned key.

@@ -30,8 +30,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/secret"
-	"github.com/weir-agent/weir/internal/tcplisten"
+	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/internal/system/tcplisten"
 )
 
 // Server serves producer connections; *ingest.Server implements it.

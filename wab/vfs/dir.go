@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/weir-agent/weir/internal/ownership"
+	"github.com/weir-agent/weir/internal/system/ownership"
 )
 
 // Permissions of new files and directories, before the umask.

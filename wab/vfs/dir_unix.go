@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/filesystem"
+	"github.com/weir-agent/weir/internal/system/filesystem"
 )
 
 // openFlags keep an open from blocking on a FIFO or acquiring a controlling terminal. os.Root adds

@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/windows"
 
-	"github.com/weir-agent/weir/internal/durabledir"
-	"github.com/weir-agent/weir/internal/filesystem"
-	"github.com/weir-agent/weir/internal/ownership"
+	"github.com/weir-agent/weir/internal/system/durabledir"
+	"github.com/weir-agent/weir/internal/system/filesystem"
+	"github.com/weir-agent/weir/internal/system/ownership"
 )
 
 // Windows does not let an open directory or its parents be renamed, so the calls in this file can use whole paths.

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/filesystem"
+	"github.com/weir-agent/weir/internal/system/filesystem"
 )
 
 // dirLock is a lock on a file or on the directory itself. It is not safe for concurrent use.

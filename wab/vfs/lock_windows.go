@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/windows"
 
-	"github.com/weir-agent/weir/internal/filesystem"
+	"github.com/weir-agent/weir/internal/system/filesystem"
 )
 
 // dirLockName is the file that is locked in place of the directory, which LockFileEx cannot lock.

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/replication"
+	"github.com/weir-agent/weir/internal/messaging/replication"
 	"github.com/weir-agent/weir/weida/cluster/compaction"
 )
 

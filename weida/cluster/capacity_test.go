@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/replication"
+	"github.com/weir-agent/weir/internal/messaging/replication"
 )
 
 func TestSizesMustFitTheNodesThatStoreThem(t *testing.T) {

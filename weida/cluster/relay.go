@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/linkgroup"
+	"github.com/weir-agent/weir/internal/messaging/linkgroup"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"

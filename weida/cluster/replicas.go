@@ -11,7 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/internal/replication"
+	"github.com/weir-agent/weir/internal/messaging/replication"
 	"github.com/weir-agent/weir/weida/cluster/engine"
 )
 

@@ -11,7 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-agent/weir/internal/connectors/foreign"
+	"github.com/weir-agent/weir/internal/messaging/foreign"
 )
 
 type amqpRemote struct {

@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"github.com/weir-agent/weir/internal/connectors/foreign"
+	"github.com/weir-agent/weir/internal/messaging/foreign"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/eclipse/paho.golang/paho"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-agent/weir/internal/connectors/foreign"
+	"github.com/weir-agent/weir/internal/messaging/foreign"
 )
 
 const (

@@ -24,7 +24,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/weir-agent/weir/internal/secretfile"
+	"github.com/weir-agent/weir/internal/system/secretfile"
 	"github.com/weir-agent/weir/weida/transport"
 )
 

@@ -9,8 +9,8 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/durabledir"
-	"github.com/weir-agent/weir/internal/ownership"
+	"github.com/weir-agent/weir/internal/system/durabledir"
+	"github.com/weir-agent/weir/internal/system/ownership"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/weida"
 )
 

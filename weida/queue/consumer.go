@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weir-agent/weir/internal/linkgroup"
+	"github.com/weir-agent/weir/internal/messaging/linkgroup"
 	"github.com/weir-agent/weir/weida"
 )
 

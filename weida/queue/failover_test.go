@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/linkgroup"
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/messaging/linkgroup"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/queue"
 )

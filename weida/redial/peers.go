@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/steer"
+	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida/identity"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 )

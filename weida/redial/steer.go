@@ -3,7 +3,7 @@ package redial
 import (
 	"context"
 
-	"github.com/weir-agent/weir/internal/steer"
+	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida/session"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/order"
 	"github.com/weir-agent/weir/weida/report"

@@ -17,7 +17,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/weir-agent/weir/internal/tcplisten"
+	"github.com/weir-agent/weir/internal/system/tcplisten"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/session"

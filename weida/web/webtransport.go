@@ -13,7 +13,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 	"github.com/quic-go/webtransport-go"
 
-	"github.com/weir-agent/weir/internal/freebind"
+	"github.com/weir-agent/weir/internal/system/freebind"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/web/internal/mux"
 )

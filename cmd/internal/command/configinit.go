@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-agent/weir/internal/base/shell"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/shell"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/secret"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 const (

@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/tcplisten"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/tcplisten"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
 // Settings is the [admin] section.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/expiry"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/weida"
 )
 

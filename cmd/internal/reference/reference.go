@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 
-	"github.com/weir-agent/weir/internal/glossary"
+	"github.com/weir-agent/weir/internal/base/glossary"
 )
 
 // columns is the width at which the descriptions of flags wrap.

@@ -22,7 +22,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 const (

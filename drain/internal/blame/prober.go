@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // Prober tells an outage from a run of bad records. After a failure that is blamed on the endpoint, it has

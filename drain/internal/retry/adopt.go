@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/route"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/sinks"
 )
 

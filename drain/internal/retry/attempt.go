@@ -5,7 +5,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // attempt is a call for letters.

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/schedule"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // follower is a letter after the first of its key queue.

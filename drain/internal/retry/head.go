@@ -1,7 +1,7 @@
 package retry
 
 import (
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/wab"
 )
 

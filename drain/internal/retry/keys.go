@@ -9,7 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/turn"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/wab"
 )
 

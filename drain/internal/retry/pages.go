@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/threshold"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 )
 
 // The store can hold a million waiting letters, and each scheduled one costs about 250 bytes. So a lane keeps only a

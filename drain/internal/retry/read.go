@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/threshold"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 )
 
 // maxCached limits the bytes that all lanes together read at a time. A lane with keys keeps up to three reads.

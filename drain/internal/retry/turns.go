@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/wait"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // In a lane with keys, a failure delays only the letter that has failed. Each pause is that letter's due time:

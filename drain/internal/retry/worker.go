@@ -13,7 +13,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )

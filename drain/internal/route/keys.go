@@ -4,8 +4,8 @@ import (
 	"hash/maphash"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/format/field"
-	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )

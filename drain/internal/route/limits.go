@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // hangingKeys is how many order keys may begin to hang at once before that is taken for an outage.

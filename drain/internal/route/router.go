@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/order"
-	"github.com/weir-agent/weir/internal/threshold"
+	"github.com/weir-agent/weir/internal/delivery/order"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // maxStreams is how many streams of a sink are told apart. Further ones are treated as one.

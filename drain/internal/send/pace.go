@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // These methods are the parts of pace.Pace that the workers may use. Each takes the lock.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/wait"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
 // Pacer shares the sink's one pace among the workers, whose lanes take turns.

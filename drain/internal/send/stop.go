@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/host"
+	"github.com/weir-agent/weir/internal/delivery/host"
 )
 
 // stop lets no more calls start, and cancels those that still run after grace.

@@ -4,7 +4,7 @@ import (
 	"path"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"

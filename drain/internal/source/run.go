@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/host"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/wab"
 )
 

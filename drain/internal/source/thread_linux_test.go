@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/host"
+	"github.com/weir-agent/weir/internal/delivery/host"
 )
 
 // runBatcher reads batches of the given sizes on a new goroutine. It calls each on the thread that has read a batch.

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/source"
-	"github.com/weir-agent/weir/internal/order"
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/source"
-	"github.com/weir-agent/weir/internal/order"
-	"github.com/weir-agent/weir/internal/threshold"
+	"github.com/weir-agent/weir/internal/delivery/order"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )

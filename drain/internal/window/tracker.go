@@ -7,8 +7,8 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 // The status has these types, so their JSON names must not change.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab/record"
 )
 

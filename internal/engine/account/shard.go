@@ -7,9 +7,9 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/fanout"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/threshold"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"

@@ -5,7 +5,7 @@ package datadir
 import (
 	"strings"
 
-	"github.com/weir-agent/weir/internal/ownfiles"
+	"github.com/weir-agent/weir/internal/system/ownfiles"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/delivery/eventlog"
 	"github.com/weir-agent/weir/internal/engine/account"
-	"github.com/weir-agent/weir/internal/eventlog"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/storage/wallog"
 	"github.com/weir-agent/weir/wab"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/eventlog"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/delivery/eventlog"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/signing"
 	"github.com/weir-agent/weir/wab/record"
 )
 

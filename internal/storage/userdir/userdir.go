@@ -5,7 +5,7 @@
 package userdir
 
 import (
-	"github.com/weir-agent/weir/internal/ownership"
+	"github.com/weir-agent/weir/internal/system/ownership"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -26,8 +26,8 @@ const (
 var rules = []rule{
 	{
 		from:       "internal",
-		exceptFrom: "internal/format internal/storage internal/connectors internal/tlsdial internal/order internal/engine",
-		not:        product + " internal/format internal/storage internal/connectors internal/engine",
+		exceptFrom: "internal/format internal/storage internal/messaging/connectors internal/system/tlsdial internal/delivery/order internal/engine",
+		not:        product + " internal/format internal/storage internal/messaging/connectors internal/engine",
 		reason:     "the foundation serves every layer, so it knows none of them",
 	},
 	{
@@ -35,7 +35,7 @@ var rules = []rule{
 		reason: "a program that embeds the log and its delivery links no source, sink or format that it does not use",
 	},
 	{
-		from: "internal/format", not: product + " internal/connectors", except: "wab/record",
+		from: "internal/format", not: product + " internal/messaging/connectors", except: "wab/record",
 		exceptFrom: "internal/format/opening",
 		reason:     "sources, sinks and the broker share these formats, which need only the record type",
 	},
@@ -44,7 +44,7 @@ var rules = []rule{
 		reason: "opening wraps any sink, so it knows the sinks' contract but no sink",
 	},
 	{
-		from: "internal/order", not: "wab ingest sources drain sinks/* weida", except: "wab/record",
+		from: "internal/delivery/order", not: "wab ingest sources drain sinks/* weida", except: "wab/record",
 		reason: "the drain and the daemon share the rules of order, which follow from the sinks' contract alone",
 	},
 	{
@@ -89,14 +89,14 @@ var rules = []rule{
 		reason: "a sink classifies a response; only the drain retries, parks and confirms",
 	},
 	{
-		from: "weida internal/connectors", exceptFrom: "weida/broker/wabstore",
+		from: "weida internal/messaging/connectors", exceptFrom: "weida/broker/wabstore",
 		not: "ingest sources drain sinks wab", except: "wab/record",
 		reason: "weida is usable without weir. The connectors are a part of it, but both cmd/weida and " +
 			"weida/cluster must see them",
 	},
 	{
 		from: "weida", exceptFrom: "weida/broker weida/cluster weida/internal/backlog",
-		not: "weida/broker weida/cluster internal/connectors", except: "internal/connectors/foreign",
+		not: "weida/broker weida/cluster internal/messaging/connectors", except: "internal/messaging/foreign",
 		reason: "a program that uses the library does not link the broker",
 	},
 	{
@@ -104,7 +104,7 @@ var rules = []rule{
 		reason: "the ZeroMQ library stands alone",
 	},
 	{
-		from: "clients internal/tlsdial", not: product, except: "clients ingest/frame wab/record",
+		from: "clients internal/system/tlsdial", not: product, except: "clients ingest/frame wab/record",
 		reason: "a producer links the wire format and nothing of the daemon. tlsdial is a part of the Go client " +
 			"that the conformance runner must see",
 	},
@@ -171,10 +171,10 @@ func TestImports(t *testing.T) {
 func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 	var refusals []string
 	for pkg, imported := range map[string]string{
-		"internal/units":           "wab/record",
+		"internal/base/units":      "wab/record",
 		"internal/format/field":    "sinks",
 		"internal/format/opening":  "sinks/httpsink",
-		"internal/order":           "drain",
+		"internal/delivery/order":  "drain",
 		"internal/engine/account":  "internal/format/opening",
 		"internal/storage/tally":   "wab",
 		"wab/segfile":              "drain",

@@ -28,7 +28,7 @@
 //	rerouted   a tally with a coverage, which proves that its sink has had the parked record of a removed sink
 //	backfilled two added sinks that keep an order: the tally of one has backfilled routes, the other gained routes
 //	verified   a stored request whose signature the source has verified, with the id of its event
-//	subscribed the filter that an MQTT connector has subscribed to; internal/connectors tests it
+//	subscribed the filter that an MQTT connector has subscribed to; internal/messaging/connectors tests it
 //	history    two samples of the live page's charts
 //	broker     a queue's journal, with attempts and the ids of settled messages; later ones have a
 //	           checkpoint, times of arrival, and origins

@@ -16,8 +16,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/weir-agent/weir/internal/durabledir"
 	"github.com/weir-agent/weir/internal/storage/userdir"
+	"github.com/weir-agent/weir/internal/system/durabledir"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"

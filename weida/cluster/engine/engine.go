@@ -26,8 +26,8 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/internal/replication"
-	"github.com/weir-agent/weir/internal/tcplisten"
+	"github.com/weir-agent/weir/internal/messaging/replication"
+	"github.com/weir-agent/weir/internal/system/tcplisten"
 	"github.com/weir-agent/weir/weida"
 )
 

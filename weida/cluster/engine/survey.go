@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/weir-agent/weir/internal/replication"
+	"github.com/weir-agent/weir/internal/messaging/replication"
 )
 
 // surveyTimeout is how long a survey waits for a node that is connected, but may hang.

@@ -9,7 +9,7 @@ import (
 	"os"
 	"syscall"
 
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/weida/transport"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )

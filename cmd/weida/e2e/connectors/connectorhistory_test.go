@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
-	"github.com/weir-agent/weir/internal/connectors/socket"
-	"github.com/weir-agent/weir/internal/connectors/zeromq"
+	"github.com/weir-agent/weir/internal/messaging/connectors/socket"
+	"github.com/weir-agent/weir/internal/messaging/connectors/zeromq"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
 	"github.com/weir-agent/weir/internal/test/testaddr"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/connectors"
+	"github.com/weir-agent/weir/internal/messaging/connectors"
 	"github.com/weir-agent/weir/weida/broker"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
-	"github.com/weir-agent/weir/internal/replication"
+	"github.com/weir-agent/weir/internal/messaging/replication"
 	"github.com/weir-agent/weir/weida/cluster"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/internal/service"
-	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/system/filesystem"
 )
 
 // Command returns `weida broker`.

@@ -20,7 +20,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 )

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/connectors"
-	"github.com/weir-agent/weir/internal/secret"
-	"github.com/weir-agent/weir/internal/secretfile"
+	"github.com/weir-agent/weir/internal/messaging/connectors"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/internal/system/secretfile"
 	"github.com/weir-agent/weir/weida/connector"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/connectors"
+	"github.com/weir-agent/weir/internal/messaging/connectors"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/connector"
 	"github.com/weir-agent/weir/weida/session"

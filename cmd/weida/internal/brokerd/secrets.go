@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // followed is a secret or certificate whose files may be replaced. While they are unreadable or do not

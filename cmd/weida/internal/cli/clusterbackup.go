@@ -20,7 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/durabledir"
+	"github.com/weir-agent/weir/internal/system/durabledir"
 	"github.com/weir-agent/weir/weida/cluster"
 )
 

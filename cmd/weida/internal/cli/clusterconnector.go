@@ -16,8 +16,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/secretfile"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/system/secretfile"
 )
 
 // addConnectorCommands adds create, set and delete to `weida connector`.

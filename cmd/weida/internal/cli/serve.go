@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/weida"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/internal/linkgroup"
+	"github.com/weir-agent/weir/internal/messaging/linkgroup"
 	"github.com/weir-agent/weir/weida"
 )
 

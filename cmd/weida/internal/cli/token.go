@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/internal/secretfile"
+	"github.com/weir-agent/weir/internal/system/secretfile"
 	"github.com/weir-agent/weir/weida/web"
 )
 

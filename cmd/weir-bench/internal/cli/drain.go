@@ -17,7 +17,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/load"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/proc"
 	"github.com/weir-agent/weir/cmd/weir-bench/internal/report"
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/wab/record"
 )
 

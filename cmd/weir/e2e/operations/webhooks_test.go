@@ -22,7 +22,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/locate"
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 

@@ -3,7 +3,7 @@ package admin
 import (
 	"slices"
 
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 // Files returns the figures of the tailed files. They are zero if there is no file source.

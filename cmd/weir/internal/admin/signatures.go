@@ -1,6 +1,6 @@
 package admin
 
-import "github.com/weir-agent/weir/internal/signing"
+import "github.com/weir-agent/weir/internal/format/signing"
 
 // NoRefusedSignatures returns the first value of SourceState.RefusedSignatures. It has every cause, so that a metric
 // exists before its first increase.

@@ -19,7 +19,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/socketpath"
+	"github.com/weir-agent/weir/internal/system/socketpath"
 )
 
 // address holds the flags that locate the daemon's socket.

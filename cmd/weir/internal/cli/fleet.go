@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/format/opening"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/record"
 )
 

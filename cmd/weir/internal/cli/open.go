@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/internal/tcplisten"
+	"github.com/weir-agent/weir/internal/system/tcplisten"
 )
 
 func newOpen(s streams) *cobra.Command {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/vfs"
 )

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/receive"
 	"github.com/weir-agent/weir/internal/storage/userdir"
-	"github.com/weir-agent/weir/internal/tcplisten"
+	"github.com/weir-agent/weir/internal/system/tcplisten"
 )
 
 const receiveShutdownTimeout = 5 * time.Second

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/sinks"
 )
 

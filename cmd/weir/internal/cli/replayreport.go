@@ -15,8 +15,8 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
-	"github.com/weir-agent/weir/internal/shell"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/shell"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/sinks"
 )
 

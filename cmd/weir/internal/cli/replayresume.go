@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/replay"
-	"github.com/weir-agent/weir/internal/shell"
+	"github.com/weir-agent/weir/internal/base/shell"
 )
 
 const (

@@ -14,10 +14,10 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/daemon"
 	"github.com/weir-agent/weir/cmd/weir/internal/preflight"
-	"github.com/weir-agent/weir/internal/filesystem"
-	"github.com/weir-agent/weir/internal/freebind"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/socketpath"
+	"github.com/weir-agent/weir/internal/system/filesystem"
+	"github.com/weir-agent/weir/internal/system/freebind"
+	"github.com/weir-agent/weir/internal/system/socketpath"
 )
 
 // configuration is how the commands find the configuration.

@@ -3,8 +3,8 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/weir-agent/weir/internal/socketpath"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/socketpath"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
 // newShareSocket returns the command that weir.socket runs. It reads nothing else of the configuration, because that

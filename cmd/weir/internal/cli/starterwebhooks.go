@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/signing"
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/format/signing"
 )
 
 func TestTheWebhookStarterIsValidForEveryScheme(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/filesystem"
+	"github.com/weir-agent/weir/internal/system/filesystem"
 )
 
 // printFileSystem prints a row of the status table. A daemon of an earlier release names no file system.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/signing"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/format/signing"
 )
 
 // printStatus writes one screen, with problems first.

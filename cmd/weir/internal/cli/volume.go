@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/weir-agent/weir/internal/ownership"
+	"github.com/weir-agent/weir/internal/system/ownership"
 )
 
 // imageVolume is the data directory of the container image (deploy/Containerfile).

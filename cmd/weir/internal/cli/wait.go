@@ -16,7 +16,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/completion"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 func newDrainWait(s streams) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 // fleet finds the peers that cannot connect, cannot be told apart, or will be refused soon.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/units"
 )
 
 // intake finds the reasons for which pushes are refused.

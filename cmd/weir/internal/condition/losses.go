@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/units"
 )
 
 // OfLosses returns the conditions that the sinks' accounts alone give rise to. The keys are the names of the sinks.

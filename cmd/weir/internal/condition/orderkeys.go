@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 // stuckKeys reports the order keys whose first record fails.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sources/httpsource"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/ownfiles"
+	"github.com/weir-agent/weir/internal/system/ownfiles"
 	"github.com/weir-agent/weir/sinks/filesink"
 	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/sources/httpsource"

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sources/httpsource"
 )
 

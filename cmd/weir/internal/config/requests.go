@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
 )
 

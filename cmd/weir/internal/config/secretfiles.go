@@ -9,9 +9,9 @@ import (
 	"unicode"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // SecretFiles returns the secrets and certificates that the sources and sinks reread while weir runs.

@@ -4,8 +4,8 @@ import (
 	"os"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/internal/secret"
-	"github.com/weir-agent/weir/internal/signing"
+	"github.com/weir-agent/weir/internal/format/signing"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/delivery/sinktimeout"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/sinktimeout"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/sinks"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/signing"
-	"github.com/weir-agent/weir/internal/units"
+	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/format/signing"
 )
 
 // webhookSources returns the sources that verify signatures, and whose records s gets.

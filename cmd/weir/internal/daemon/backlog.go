@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/segment"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/filesystem"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/filesystem"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
 func (disk *storage) describeFileSystem() admin.FileSystem {

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 )
 
 // judge adds the balances to st, gathers the other facts that package condition needs, and logs its findings.

@@ -4,8 +4,8 @@ import (
 	"log/slog"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/internal/ownfiles"
-	"github.com/weir-agent/weir/internal/unixsocket"
+	"github.com/weir-agent/weir/internal/system/ownfiles"
+	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
 // repairModes takes back the permissions that other users have gained on weir's files, as they do with each mount of

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/ownership"
+	"github.com/weir-agent/weir/internal/system/ownership"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 

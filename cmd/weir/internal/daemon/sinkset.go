@@ -15,8 +15,8 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine"
-	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/system/filesystem"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )

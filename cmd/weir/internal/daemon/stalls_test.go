@@ -22,7 +22,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/stages"

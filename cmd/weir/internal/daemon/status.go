@@ -14,10 +14,10 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/beat"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/nonblock"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/histogram"
-	"github.com/weir-agent/weir/internal/nonblock"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"
 )

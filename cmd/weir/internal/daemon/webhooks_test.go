@@ -14,8 +14,8 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/internal/signing"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/cli"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
-	"github.com/weir-agent/weir/internal/glossary"
+	"github.com/weir-agent/weir/internal/base/glossary"
 	"github.com/weir-agent/weir/internal/setting"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/order"
 	"github.com/weir-agent/weir/sinks"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
-	"github.com/weir-agent/weir/internal/filesystem"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/system/filesystem"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/tlssource"

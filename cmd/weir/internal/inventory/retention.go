@@ -11,11 +11,11 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/knownserver"
+	"github.com/weir-agent/weir/internal/setting/knownserver"
 )
 
 var (

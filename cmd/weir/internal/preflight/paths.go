@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/ownership"
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/internal/system/ownership"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

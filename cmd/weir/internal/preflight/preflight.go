@@ -21,7 +21,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/daemon"
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
-	"github.com/weir-agent/weir/internal/ownfiles"
+	"github.com/weir-agent/weir/internal/system/ownfiles"
 )
 
 // cause says what an obstacle depends on.

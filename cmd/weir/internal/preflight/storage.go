@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
-	"github.com/weir-agent/weir/internal/secretfile"
+	"github.com/weir-agent/weir/internal/system/secretfile"
 	"github.com/weir-agent/weir/sinks/filesink"
 	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/sources/filesource"

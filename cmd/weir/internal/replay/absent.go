@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/vfs"

@@ -8,9 +8,9 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/storage/retained"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/internal/units"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weir-agent/weir/internal/beat"
-	"github.com/weir-agent/weir/internal/secret"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // Secret is a setting that names a file.

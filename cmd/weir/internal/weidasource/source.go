@@ -16,8 +16,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/linkgroup"
-	"github.com/weir-agent/weir/internal/stall"
+	"github.com/weir-agent/weir/internal/messaging/linkgroup"
+	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/vfs"

@@ -28,7 +28,7 @@ func TestTheSimulationSelectsTheFallbacks(t *testing.T) {
 	if _, changed := changes["wab/vfs/sys_linux.go"]; changed {
 		t.Error("a file without a portable fallback changes")
 	}
-	if !strings.Contains(string(changes["internal/unixsocket/path.go"]), "104") {
+	if !strings.Contains(string(changes["internal/system/unixsocket/path.go"]), "104") {
 		t.Error("socket paths keep the limit of Linux")
 	}
 	if got := changedPackages(changes); !slices.Contains(got, "./cmd/weir/internal/cli") {

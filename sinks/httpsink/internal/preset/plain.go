@@ -5,7 +5,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/knownserver"
+	"github.com/weir-agent/weir/internal/setting/knownserver"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink/internal/outcome"
 )
