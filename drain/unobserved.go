@@ -3,7 +3,7 @@ package drain
 import (
 	"log/slog"
 
-	"github.com/weir-agent/weir/internal/delivery/eventlog"
+	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 )
 
 // lossLog logs the losses that no callback of an Observer reports. With a nil logger, it does nothing.
@@ -11,7 +11,7 @@ type lossLog struct{ log *slog.Logger }
 
 // withDefaults returns an observer that logs the losses which o does not watch.
 func (o Observer) withDefaults() (Observer, lossLog) {
-	events := eventlog.Delivery{Log: eventlog.Limited(slog.Default())}
+	events := deliverylog.Delivery{Log: deliverylog.Limited(slog.Default())}
 	var losses lossLog
 	if o.DeadLettered == nil {
 		losses.log = events.Log
@@ -32,7 +32,7 @@ func (o Observer) withDefaults() (Observer, lossLog) {
 // expired takes the total of a shard, because the logger leaves out repeated lines.
 func (l lossLog) expired(shard int, total uint64) {
 	if l.log != nil {
-		l.log.Error("records have waited longer than MaxAge, and were dropped", "shard", eventlog.ShardLabel(shard),
+		l.log.Error("records have waited longer than MaxAge, and were dropped", "shard", deliverylog.ShardLabel(shard),
 			"records_since_start", total)
 	}
 }

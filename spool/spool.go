@@ -26,7 +26,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/internal/delivery/eventlog"
+	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/segment"
@@ -133,7 +133,7 @@ func open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 	}
 	o.Timeout = min(o.Timeout, longestTimeout)
 	logs := loggers{unlimited: cmp.Or(o.Logger, slog.Default()).With("spool", dir)}
-	logs.log = eventlog.Limited(logs.unlimited)
+	logs.log = deliverylog.Limited(logs.unlimited)
 	disk := &storage{loggers: logs}
 	d := &delivery{disk: disk}
 	if err := disk.open(dir, o.MaxBytes, d.describe(sink, o)); err != nil {

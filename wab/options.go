@@ -8,7 +8,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-agent/weir/internal/delivery/eventlog"
+	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/wallog"
 	"github.com/weir-agent/weir/wab/chain"
@@ -167,7 +167,7 @@ func (o Options) fill() (Options, error) {
 }
 
 func (o Observer) withDefaults() Observer {
-	log := eventlog.Limited(slog.Default())
+	log := deliverylog.Limited(slog.Default())
 	if o.Damaged == nil {
 		o.Damaged = func(shard int, d segfile.Damage) { wallog.Damaged(log, shard, d) }
 	}

@@ -28,7 +28,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
@@ -121,7 +121,7 @@ func newSink(o Options, socket net.PacketConn) (*Sink, error) {
 		Reconnect:   weida.ReconnectPolicy{Max: redialMax},
 		SendTimeout: set.ConnectTimeout,
 		DialWeb:     web.Dial, DialFrom: socket,
-		Log: stall.OnlyStallsLater(&s.log),
+		Log: deadlink.OnlyStallsLater(&s.log),
 	})
 	if err != nil {
 		return nil, fmt.Errorf("weidasink: %w", err)

@@ -21,7 +21,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster/engine"
@@ -189,7 +189,7 @@ func (n *Node) listen() error {
 		},
 		Reconnect:    weida.ReconnectPolicy{Never: true},
 		Capabilities: []uint64{broker.BatchCapability, broker.OrderedBatchCapability, lease.Capability},
-		Log:          stall.OnlyStalls(n.opts.Log),
+		Log:          deadlink.OnlyStalls(n.opts.Log),
 	}
 	var err error
 	n.runtime, err = weida.NewRuntime(options)

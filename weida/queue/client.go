@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -46,7 +46,7 @@ func newClient(runtime *weida.Runtime, addresses []string) (*client, error) {
 	c.addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
 	if c.ownsRuntime {
 		var err error
-		c.runtime, err = weida.NewRuntime(weida.Options{Log: stall.OnlyStalls(slog.Default())})
+		c.runtime, err = weida.NewRuntime(weida.Options{Log: deadlink.OnlyStalls(slog.Default())})
 		if err != nil {
 			return nil, err
 		}

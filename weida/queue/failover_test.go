@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/internal/messaging/linkgroup"
-	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/queue"
 )
@@ -109,7 +109,7 @@ func TestAStalledConsumerLogsItAndReconnects(t *testing.T) {
 	simulate(t, func(r *rig) {
 		var output logOutput
 		rt, err := weida.NewRuntime(weida.Options{
-			DialFrom: r.network.Listen(), Log: stall.OnlyStalls(slog.New(slog.NewTextHandler(&output, nil))),
+			DialFrom: r.network.Listen(), Log: deadlink.OnlyStalls(slog.New(slog.NewTextHandler(&output, nil))),
 		})
 		r.must(err)
 		defer rt.Shutdown()
@@ -124,7 +124,7 @@ func TestAStalledConsumerLogsItAndReconnects(t *testing.T) {
 		_, err = r.producer("/once").Send(r.Context(), queue.Message{Body: make([]byte, 50_000)})
 		r.must(err)
 		time.Sleep(30 * time.Second) // the idle timeout
-		if got := output.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, stall.Message) {
+		if got := output.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, deadlink.Message) {
 			t.Fatalf("the consumer has logged %q, want one line about the stall", got)
 		}
 		socket.maxBytes.Store(1500) // simulated links do not discover the MTU

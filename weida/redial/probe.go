@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 )
@@ -36,7 +36,7 @@ func (s *Peers) probe(ctx context.Context, sl *slot, c *session.Conn, link trans
 		if lost {
 			if err == nil && c.Link.Err() == nil {
 				remote := fmt.Sprint(c.Link.Info().Remote)
-				s.Host.Options.Log.Warn(stall.Replaced, "remote", remote, "reason", stall.ReplacedReason)
+				s.Host.Options.Log.Warn(deadlink.Replaced, "remote", remote, "reason", deadlink.ReplacedReason)
 			}
 			link.Abandon()
 			return

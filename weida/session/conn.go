@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida/message"
 	"github.com/weir-agent/weir/weida/order"
 	"github.com/weir-agent/weir/weida/report"
@@ -136,7 +136,7 @@ func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*C
 		c.account.Close()
 		c.hello.Stop()
 		if c.stalled() {
-			c.log().Warn(stall.Message, "reason", stall.Reason)
+			c.log().Warn(deadlink.Message, "reason", deadlink.Reason)
 		}
 		c.log().Info("weida connection ended", "cause", link.Err())
 		c.identifying.Wait()
@@ -167,7 +167,7 @@ func (c *Conn) Refusal() error {
 // stalled reports whether either side has closed the link because it carried no data.
 func (c *Conn) stalled() bool {
 	e, ok := errors.AsType[*transport.CloseError](c.Link.Err())
-	return ok && e.Text == stall.Reason
+	return ok && e.Text == deadlink.Reason
 }
 
 // fail closes the link because of an error by the peer.

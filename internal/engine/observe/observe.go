@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/delivery/eventlog"
+	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/storage/wallog"
@@ -37,10 +37,10 @@ func WAL(log, unlimited *slog.Logger, damage *account.Damage) wab.Observer {
 
 // Drain returns the observer of the drain whose account is a.
 func Drain(log *slog.Logger, outages *Outages, a *account.Account) drain.Observer {
-	events := eventlog.Delivery{Log: log}
+	events := deliverylog.Delivery{Log: log}
 	return drain.Observer{
 		Changed: func(shard int, to drain.State, why string) {
-			log.Debug("delivery", "shard", eventlog.ShardLabel(shard), "state", to.String(), "why", why)
+			log.Debug("delivery", "shard", deliverylog.ShardLabel(shard), "state", to.String(), "why", why)
 			outages.changed(shard, to, why, time.Now())
 		},
 		DeadLettered: events.DeadLettered,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/delivery/eventlog"
+	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 )
 
 const (
@@ -91,7 +91,7 @@ func (o *Outages) poll(now time.Time) {
 
 func (o *Outages) logLocked(shard int, s *outage, now time.Time, why func() string) {
 	retrying := s.state == drain.Retrying
-	attrs := []any{"shard", eventlog.ShardLabel(shard), "state", s.state.String(), "since", s.since.Format(time.RFC3339)}
+	attrs := []any{"shard", deliverylog.ShardLabel(shard), "state", s.state.String(), "since", s.since.Format(time.RFC3339)}
 	switch {
 	case !s.until.IsZero():
 		if retrying && now.Sub(s.until) < outageRecoveryTime {
@@ -99,7 +99,7 @@ func (o *Outages) logLocked(shard int, s *outage, now time.Time, why func() stri
 		}
 		delete(o.shards, shard)
 		if !s.loggedAt.IsZero() {
-			o.log.Info("delivery recovered", "shard", eventlog.ShardLabel(shard), "since", s.until.Format(time.RFC3339),
+			o.log.Info("delivery recovered", "shard", deliverylog.ShardLabel(shard), "since", s.until.Format(time.RFC3339),
 				"failed_for", s.until.Sub(s.since).Round(time.Second))
 		}
 	case s.loggedAt.IsZero() && (!retrying || now.Sub(s.since) >= outageLogDelay):

@@ -6,7 +6,7 @@ import (
 
 	quic "github.com/quic-go/quic-go"
 
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida/transport"
 )
 
@@ -46,7 +46,7 @@ func newLink(e *endpoint, conn *quic.Conn, dialled bool, config Config, release 
 		if l.meter = t.meter; !config.NoReceipts {
 			l.tracker = t
 		}
-		context.AfterFunc(t.stalls.stalled, func() { l.abandon(stall.Reason) })
+		context.AfterFunc(t.stalls.stalled, func() { l.abandon(deadlink.Reason) })
 	}
 	context.AfterFunc(conn.Context(), func() {
 		release()

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/simnet"
 )
@@ -163,8 +163,8 @@ func TestPeerLearnsOfAStall(t *testing.T) {
 		case <-time.After(2 * DefaultIdleTimeout):
 			r.Fatal("the link is still open")
 		}
-		if e, _ := errors.AsType[*transport.CloseError](r.receiver.Err()); e.Text != stall.Reason {
-			r.Errorf("got %v, want the reason %q", e, stall.Reason)
+		if e, _ := errors.AsType[*transport.CloseError](r.receiver.Err()); e.Text != deadlink.Reason {
+			r.Errorf("got %v, want the reason %q", e, deadlink.Reason)
 		}
 	})
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/internal/system/durabledir"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
@@ -73,7 +73,7 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
 		Offered:      cluster.Guarantees(),
 		Capabilities: []uint64{broker.BatchCapability, broker.OrderedBatchCapability},
-		Log:          stall.OnlyStalls(log),
+		Log:          deadlink.OnlyStalls(log),
 	})
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/cmd/internal/service"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/internal/system/durabledir"
 	"github.com/weir-agent/weir/internal/system/filesystem"
 	"github.com/weir-agent/weir/internal/system/freebind"
@@ -172,7 +172,7 @@ func (d *daemon) open() error {
 		MaxConnections: c.Broker.MaxConnections, MaxConnectionsPerPeer: c.Broker.MaxConnectionsPerPeer,
 		Offered:      c.offer(),
 		Capabilities: []uint64{broker.BatchCapability, broker.OrderedBatchCapability},
-		Log:          stall.OnlyStalls(d.log),
+		Log:          deadlink.OnlyStalls(d.log),
 	}); err != nil {
 		return err
 	}

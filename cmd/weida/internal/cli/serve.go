@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/internal/messaging/stall"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -124,7 +124,7 @@ func (o *serveCmd) run(cmd *cobra.Command, address string) error {
 	case o.pub:
 		opts.Offered.Ordering = weida.OrderReassemble
 	}
-	opts.Log = stall.OnlyStalls(slog.Default())
+	opts.Log = deadlink.OnlyStalls(slog.Default())
 	rt, err := weida.NewRuntime(opts)
 	if err != nil {
 		return err

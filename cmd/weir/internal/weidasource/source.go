@@ -16,8 +16,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/internal/messaging/linkgroup"
-	"github.com/weir-agent/weir/internal/messaging/stall"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -125,7 +125,7 @@ func New(o Options, hub Hub) (*Source, error) {
 		return nil, fmt.Errorf("source.weida: %w", err)
 	}
 	options := o.runtime()
-	options.Log = stall.OnlyStalls(hub.Logger)
+	options.Log = deadlink.OnlyStalls(hub.Logger)
 	s.runtime, err = weida.NewRuntime(options)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package eventlog
+package deliverylog
 
 import (
 	"context"

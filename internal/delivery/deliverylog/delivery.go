@@ -1,6 +1,6 @@
-// Package eventlog words the log output about delivery, and limits its rate. The daemon, package spool and a drain
+// Package deliverylog words the log output about delivery, and limits its rate. The daemon, package spool and a drain
 // without an observer share it.
-package eventlog
+package deliverylog
 
 import "log/slog"
 

@@ -1,5 +1,5 @@
-// Package stall names the closing of a connection that no longer carries data (docs/weida/protocol.md, "Stalls").
-package stall
+// Package deadlink names the closing of a connection that no longer carries data (docs/weida/protocol.md, "Stalls").
+package deadlink
 
 import (
 	"context"
