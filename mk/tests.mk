@@ -1,6 +1,6 @@
 # docs/development/testing.md describes the tiers. A suite is a list of packages or a build tag.
 TEST_TAGS := cluster,faults,servers,long,browser,wine
-RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d 77adef63 1f0a5c58 123c9db8 3cfc378f
+RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d 77adef63 1f0a5c58 123c9db8 3cfc378f 377ed397
 NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
 SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
 NO_CLUSTER_TAGS := $(TEST_TAGS:cluster,%=%)

@@ -46,7 +46,7 @@ spec:
         # restartPolicy makes it a sidecar: it starts before the application and stops after it.
         - name: weir
           restartPolicy: Always
-          image: weir:1.7.0
+          image: weir:1.8.0
           env:
             - {name: WEIR_CONFIG, value: /etc/weir/weir.toml}
             # Other users can write to the volume, so weir makes a private directory in it.

@@ -12,7 +12,7 @@ import (
 )
 
 // previousRelease is the newest commit deployed in real clusters. Update it with each release.
-const previousRelease = "3cfc378f"
+const previousRelease = "377ed397"
 
 // TestClusterUpgrade does a rolling upgrade and a rolling downgrade under load.
 func TestClusterUpgrade(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 )
 
 // previousRelease is the commit that a rollback goes to.
-const previousRelease = "3cfc378f"
+const previousRelease = "377ed397"
 
 var (
 	histories = flag.Int("histories", 0, "how many histories to run; default 40, or 10 with -short")

@@ -26,13 +26,7 @@ var (
 var intendedSuccesses = []struct {
 	corrects        string
 	command, output string // patterns for the failure
-}{
-	{"advice about fresh_first failed a strict check", `^config check --strict`, `fresh_first: (makes|lets the|ends)`},
-	{
-		"a placeholder failed the check where weir has never run",
-		`^config check.* with (empty files|placeholders)$`, `_file|TLS files`,
-	},
-}
+}{}
 
 // A build has the binaries of one commit.
 type build struct{ weir, weida string }

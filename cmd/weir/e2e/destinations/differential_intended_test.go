@@ -3,7 +3,7 @@
 package destinations
 
 // intendedSince is the release that intendedDifferences refers to. Empty the list when you change it.
-const intendedSince = "3cfc378f"
+const intendedSince = "377ed397"
 
 // intendedDifferences lists all that this build may deliver differently. Each entry must correct a wrong result.
 var intendedDifferences = []struct {

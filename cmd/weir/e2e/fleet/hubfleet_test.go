@@ -195,7 +195,7 @@ func TestAHubServesEdgesConcurrentlyAndEachInOrder(t *testing.T) {
 func TestEdgesAndHubsOfTheLastRelease(t *testing.T) {
 	t.Parallel()
 	old, current := launchtest.BuildRelease(t, "97b3ac6d", "cmd/weir"), weirtest.Binary(t)
-	last := launchtest.BuildRelease(t, "3cfc378f", "cmd/weir")
+	last := launchtest.BuildRelease(t, "377ed397", "cmd/weir")
 	for name, c := range map[string]struct{ edge, hub, hubAfter string }{
 		"old edge": {old, current, current}, "old hub": {current, old, old}, "upgrade": {old, old, current},
 		"upgrade from the last": {last, last, current}, "rollback to the last": {current, current, last},
