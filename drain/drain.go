@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/shard"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/internal/delivery/order"
@@ -43,7 +44,7 @@ type Drain struct {
 	shards      shardWorkers
 	retries     *retry.Queue
 	retryWorker worker
-	room        spillRoom
+	room        shard.Room
 	linger      time.Duration
 	ran         atomic.Bool
 }
@@ -86,7 +87,7 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 		sender:      send.New(sink, router, filled.sendConfig(turns)),
 		flush:       source.NewFlush(),
 		retryWorker: newWorker(requeueWorker, &filled, turns),
-		room:        spillRoom{store: dead, other: filled.RoomToSpill},
+		room:        shard.Room{Store: dead, Other: filled.RoomToSpill},
 		linger:      filled.Linger,
 	}
 	expiry := source.Expiry{MaxAge: filled.MaxAge, Started: filled.Started}
@@ -96,30 +97,30 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 	if freshFirst {
 		reading.FirstStored = filled.FirstStored
 	}
-	for _, shard := range shards {
-		if s, ok := any(shard).(engineShard); ok {
+	for _, each := range shards {
+		if s, ok := any(each).(engineShard); ok {
 			d.retries.StoreFailed = s.OnQueueFailure()
 		}
-		start := shard.Stats()
+		start := each.Stats()
 		w := newWorker(start.Shard, &filled, turns)
 		w.meter.update(func(st *ShardStats) {
 			st.Confirmed = start.Confirmed
 			st.Read = start.Confirmed
 		})
-		d.shards = append(d.shards, &shardWorker{worker: w, config: sessionConfig{
-			log:         source.New(shard, reading),
-			commands:    newCommands(),
-			meter:       w.meter,
-			sender:      d.sender,
-			retries:     d.retries,
-			store:       dead,
-			room:        d.room,
-			expiry:      expiry,
-			busyKeys:    filled.SpillBusyKeys && router.Plan.Keyed(),
-			freshFirst:  freshFirst,
-			nearLimit:   filled.NearLimit,
-			isOnlyShard: len(shards) == 1,
-		}})
+		log := source.New(each, reading)
+		policy := shard.New(shard.Config{
+			Log:           log,
+			Sender:        d.sender,
+			Retries:       d.retries,
+			Room:          d.room,
+			Expiry:        expiry,
+			Reporter:      w.meter,
+			SpillBusyKeys: filled.SpillBusyKeys && router.Plan.Keyed(),
+			FreshFirst:    freshFirst,
+			NearLimit:     filled.NearLimit,
+			IsOnlyShard:   len(shards) == 1,
+		})
+		d.shards = append(d.shards, &shardWorker{worker: w, log: log, policy: policy})
 	}
 	return d, nil
 }
@@ -133,7 +134,7 @@ func (d *Drain) Run(ctx context.Context) error {
 	if d.ran.Swap(true) {
 		return errRanBefore
 	}
-	if damages := d.room.store.Stats().Damages; damages > 0 {
+	if damages := d.room.Store.Stats().Damages; damages > 0 {
 		d.retryWorker.meter.losses.damagedStore("regions", damages)
 	}
 	var wg sync.WaitGroup
@@ -159,7 +160,7 @@ func (d *Drain) EndLinger() { d.flush.End(false) }
 func (d *Drain) RetryNow() {
 	d.sender.Pacer.RetryNow()
 	for _, w := range d.shards {
-		w.config.commands.retryNow.Store(true)
+		w.policy.RetryNow()
 	}
 	d.shards.Wake()
 	d.retries.RetryNow(time.Now())
@@ -196,19 +197,18 @@ func (d *Drain) Stats() Stats {
 // SpillRoom returns how many more bytes of the store busy order keys may take, and the name of the limit that decides
 // it. bytes is 0 if no key can begin to spill. It calls Options.RoomToSpill.
 func (d *Drain) SpillRoom() (bytes int64, limit string) {
-	bytes, limit = d.room.of(deadletter.Spilled)
-	if bytes < int64(d.sender.Router.Thresholds.Of(threshold.SpillBytes))+letterOverhead {
-		return 0, limit
-	}
-	return bytes, limit
+	return d.room.ForBusyKeys(d.sender.Router.Thresholds)
 }
+
+// ErrNotInTheWay is returned by SetAside for a record that no shard is trying to deliver.
+var ErrNotInTheWay = shard.ErrNotInTheWay
 
 // SetAside makes a final dead letter of a record that a shard is trying to deliver, such as the one
 // in ShardStats.Blocking, so that later records can go. It waits for a request in flight, and returns
 // nil once the record is in the store. It must be called while Run is running.
 func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
 	for _, w := range d.shards {
-		if err := w.config.commands.setAside(ctx, id); !errors.Is(err, ErrNotInTheWay) {
+		if err := w.policy.SetAside(ctx, id); !errors.Is(err, ErrNotInTheWay) {
 			return err
 		}
 	}
@@ -221,7 +221,7 @@ func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
 // with what it took in the log. It must be called while Run is running.
 func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, err error) {
 	records, err = d.discardInLog(ctx, keepBytes)
-	if err != nil || d.room.store.Stats().Of(deadletter.Spilled).Letters == 0 {
+	if err != nil || d.room.Store.Stats().Of(deadletter.Spilled).Letters == 0 {
 		return records, err
 	}
 	letters, err := d.retries.Discard(ctx, d.shards, d.cuts(keepBytes, records > 0))
@@ -243,9 +243,9 @@ func (d *Drain) cuts(keepBytes int64, logWasCut bool) map[int]retry.Cut {
 	var allOlder int64
 	excess := -keepBytes
 	for _, w := range d.shards {
-		log := w.config.log
+		log := w.log
 		st := log.Stats()
-		spilled := d.room.store.InShard(st.Shard, deadletter.Spilled)
+		spilled := d.room.Store.InShard(st.Shard, deadletter.Spilled)
 		cuts[st.Shard] = retry.Cut{Before: st.Confirmed, KeepBytes: spilled.LogBytes}
 		older[st.Shard] = budget.BeforeCursor(spilled.Letters, spilled.LogBytes, log.AckedAhead())
 		allOlder += older[st.Shard]
@@ -266,7 +266,7 @@ func (d *Drain) cuts(keepBytes int64, logWasCut bool) map[int]retry.Cut {
 func (d *Drain) discardInLog(ctx context.Context, keepBytes int64) (records uint64, err error) {
 	stats, total := make([]wab.Stats, len(d.shards)), int64(0)
 	for i, w := range d.shards {
-		stats[i] = w.config.log.Stats()
+		stats[i] = w.log.Stats()
 		total += stats[i].BacklogBytes
 	}
 	for i, w := range d.shards {
@@ -274,11 +274,11 @@ func (d *Drain) discardInLog(ctx context.Context, keepBytes int64) (records uint
 			continue
 		}
 		share := float64(stats[i].BacklogBytes) / float64(max(total, 1))
-		to := w.config.log.Newest(int64(share*float64(keepBytes)), stats[i].Committed)
+		to := w.log.Newest(int64(share*float64(keepBytes)), stats[i].Committed)
 		var discarded uint64
 		var failed error
 		discard := func() { discarded, failed = w.discard(to) }
-		if canceled := w.config.commands.betweenSessions(ctx, discard); canceled != nil {
+		if canceled := w.policy.BetweenSessions(ctx, discard); canceled != nil {
 			return records, errors.Join(err, canceled)
 		}
 		records += discarded

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/retry"
+	"github.com/weir-agent/weir/drain/internal/shard"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/wab/record"
@@ -47,7 +48,7 @@ type StuckKey struct {
 func (d *Drain) KeyStats() (st KeyStats) {
 	st.Unmatched = d.sender.Router.Keys.Unmatched()
 	st.PausesOthers = d.sender.Pacer.OneKeyPausesOthers(time.Now())
-	inLog := map[int]map[order.ID]KeyQueue{}
+	inLog := map[int]map[order.ID]shard.KeyQueue{}
 	for _, w := range d.shards {
 		inLog[w.meter.shard] = w.meter.keyQueues()
 	}
@@ -72,7 +73,7 @@ func (d *Drain) KeyStats() (st KeyStats) {
 	})
 	for _, queues := range inLog {
 		for _, queue := range queues {
-			st.noteQueue(queue)
+			st.noteQueue(KeyQueue(queue))
 		}
 	}
 	return st
@@ -92,11 +93,11 @@ func (st *KeyStats) noteQueue(queue KeyQueue) {
 	}
 }
 
-// insertIfListed adds a key to a sorted list if it is among the first mostListedKeys.
+// insertIfListed adds a key to a sorted list if it is among the first shard.MostListedKeys.
 func insertIfListed[K any](list []K, key K, compare func(a, b K) int) []K {
-	if len(list) == mostListedKeys && compare(key, list[len(list)-1]) >= 0 {
+	if len(list) == shard.MostListedKeys && compare(key, list[len(list)-1]) >= 0 {
 		return list
 	}
 	i, _ := slices.BinarySearchFunc(list, key, compare)
-	return slices.Insert(list[:min(len(list), mostListedKeys-1)], i, key)
+	return slices.Insert(list[:min(len(list), shard.MostListedKeys-1)], i, key)
 }

@@ -12,20 +12,21 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/shard"
+	"github.com/weir-agent/weir/drain/internal/source"
+	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
 
 // maxErrorBytes bounds LastError.
 const maxErrorBytes = 512
 
-// errPanicked is returned by a loop that panicked.
-var errPanicked = errors.New("drain: the loop panicked")
-
-// meter keeps a worker's statistics, and notifies the Observer. Its exported methods implement send.Reporter and
-// retry.Reporter. It is safe for concurrent use.
+// meter keeps a worker's statistics, and notifies the Observer. Its exported methods implement send.Reporter,
+// shard.Reporter and a part of retry.Reporter. It is safe for concurrent use.
 type meter struct {
 	shard    int
 	observer Observer
@@ -35,7 +36,7 @@ type meter struct {
 
 	mu      sync.Mutex
 	stats   ShardStats
-	queues  map[order.ID]KeyQueue // the longest in the window
+	queues  map[order.ID]shard.KeyQueue // the longest in the window
 	latency *histogram.Histogram
 
 	newRecords, unqueuedKeys delayMeter
@@ -68,13 +69,13 @@ func (m *meter) snapshot() ShardStats {
 	return s
 }
 
-func (m *meter) setQueues(queues map[order.ID]KeyQueue) {
+func (m *meter) Queues(queues map[order.ID]shard.KeyQueue) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.queues = queues
 }
 
-func (m *meter) keyQueues() map[order.ID]KeyQueue {
+func (m *meter) keyQueues() map[order.ID]shard.KeyQueue {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.queues)
@@ -95,8 +96,8 @@ func (m *meter) Delivered(records []record.Record, now time.Time) {
 	}
 }
 
-// deliveredUnqueued measures records that have followed no other of their key.
-func (m *meter) deliveredUnqueued(records []record.Record, now time.Time) {
+// DeliveredUnqueued measures records that have followed no other of their key.
+func (m *meter) DeliveredUnqueued(records []record.Record, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range records {
@@ -104,8 +105,8 @@ func (m *meter) deliveredUnqueued(records []record.Record, now time.Time) {
 	}
 }
 
-// deliveredNew measures new records that were stored at those times.
-func (m *meter) deliveredNew(stored []time.Time, sentFirst bool, now time.Time) {
+// DeliveredNew measures new records that were stored at those times.
+func (m *meter) DeliveredNew(stored []time.Time, sentFirst bool, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, at := range stored {
@@ -138,6 +139,12 @@ func (m *meter) DeadLettered(letters []deadletter.Letter) {
 	}
 }
 
+// Stored counts letters that the shard itself has stored.
+func (m *meter) Stored(letters []deadletter.Letter) {
+	m.countFinal(letters...)
+	m.DeadLettered(letters)
+}
+
 // countFinal counts the final ones among letters of this shard, whichever worker has stored them.
 func (m *meter) countFinal(letters ...deadletter.Letter) {
 	m.update(func(st *ShardStats) {
@@ -147,6 +154,26 @@ func (m *meter) countFinal(letters ...deadletter.Letter) {
 			}
 		}
 	})
+}
+
+func (m *meter) Admitted(b source.Batch) {
+	m.update(func(st *ShardStats) {
+		st.FinishedEarlier += uint64(b.AckedEarlier)
+		st.WithoutKey += b.WithoutKey()
+	})
+}
+
+func (m *meter) Confirmed(progress window.Progress, read wab.Position) {
+	m.update(func(st *ShardStats) {
+		st.Batches += progress.Batches
+		st.Skipped += progress.Skipped
+		st.Confirmed = progress.Cursor
+		st.Read = read
+	})
+}
+
+func (m *meter) Retried(records int) {
+	m.update(func(st *ShardStats) { st.Retried += uint64(records) })
 }
 
 func (m *meter) CallStarted() { m.update(func(st *ShardStats) { st.Attempts++ }) }
@@ -191,8 +218,8 @@ func (m *meter) Failed(err error) {
 	m.recordError(err.Error(), err.Error(), 0, time.Now())
 }
 
-// countExpired counts records that are dropped for their age.
-func (m *meter) countExpired(n int) {
+// Expired counts records that are dropped for their age.
+func (m *meter) Expired(n int) {
 	var total uint64
 	m.update(func(st *ShardStats) {
 		st.Expired += uint64(n)
@@ -224,7 +251,7 @@ func (m *meter) Panicked(inSink bool, value any) error {
 	if f := m.observer.Panicked; f != nil {
 		f(m.shard, inSink, value, stack)
 	}
-	err := fmt.Errorf("%w: %v", errPanicked, value)
+	err := fmt.Errorf("%w: %v", shard.ErrPanicked, value)
 	m.Failed(err)
 	return err
 }
@@ -260,6 +287,32 @@ func (m *meter) publishState(state State, loop send.Status) {
 	m.setState(state, why)
 }
 
+// Published publishes the state of a shard.
+func (m *meter) Published(status shard.Status) {
+	state, trouble := describe(status.Health)
+	if status.StoreIsFull {
+		state = DeadLetterFull
+	}
+	m.update(func(st *ShardStats) {
+		st.InFlight = status.Batches
+		st.InFlightRecords = status.Records
+		st.NextAttempt = status.NextAttempt
+		st.Oldest = status.Oldest
+		st.Fresh = FreshStats(status.Fresh)
+		st.Trouble = trouble
+		st.OtherStreamsWork = status.OtherStreamsWork
+		st.WaitsForLetters = status.WaitsForLetters
+		st.Blocking = status.Blocking
+		st.RequestRecords = status.RequestRecords
+	})
+	m.followsLetters.Store(status.FollowsLetters)
+	if status.ReadError != nil {
+		m.setState(Failed, status.ReadError.Error())
+		return
+	}
+	m.publishState(state, status.Loop)
+}
+
 // Stepped publishes the state of the retry queue.
 func (m *meter) Stepped(status retry.Status) {
 	state, trouble := describe(status.Health)
@@ -275,7 +328,7 @@ func (m *meter) Stepped(status retry.Status) {
 
 // loopEnded clears the statistics that describe a running loop.
 func (m *meter) loopEnded() {
-	m.setQueues(nil)
+	m.Queues(nil)
 	m.update(func(st *ShardStats) {
 		st.InFlight = 0
 		st.InFlightRecords = 0

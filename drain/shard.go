@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/shard"
+	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -14,20 +16,21 @@ import (
 // shardWorker runs the sessions of a shard, one after the other.
 type shardWorker struct {
 	worker
-	config sessionConfig
+	log    *source.Log
+	policy *shard.Shard
 }
 
 // run runs a session, and then the command that has ended it.
 func (w *shardWorker) run(ctx context.Context) error {
-	err := w.recovering(ctx, func(ctx context.Context) error { return runSession(ctx, w.config, w.Worker) })
-	w.config.commands.sessionEnded()
+	err := w.recovering(ctx, func(ctx context.Context) error { return w.policy.Run(ctx, w.Worker) })
+	w.policy.SessionEnded()
 	return err
 }
 
 // discard gives up the records before a position, and returns their number. No session may be running.
 func (w *shardWorker) discard(to wab.Position) (records uint64, err error) {
 	// They are counted before the cursor moves, so that no status shows an empty backlog without them.
-	err = w.config.log.Discard(to, func(discarded, skipped uint64) {
+	err = w.log.Discard(to, func(discarded, skipped uint64) {
 		records = discarded
 		w.meter.update(func(st *ShardStats) {
 			st.Discarded += discarded
@@ -51,7 +54,7 @@ func (all shardWorkers) Wake() {
 func (all shardWorkers) Unacked() map[int]tally.Ranges {
 	unacked := map[int]tally.Ranges{}
 	for _, w := range all {
-		unacked[w.config.log.Number()] = w.config.log.Unacked()
+		unacked[w.log.Number()] = w.log.Unacked()
 	}
 	return unacked
 }
@@ -60,14 +63,14 @@ func (all shardWorkers) Redelivered(letters []record.Record, remove func() error
 	if len(letters) == 0 || len(all) == 0 {
 		return remove()
 	}
-	return all[0].config.log.Redelivered(letters, remove)
+	return all[0].log.Redelivered(letters, remove)
 }
 
 func (all shardWorkers) GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error {
 	if len(letters) == 0 || len(all) == 0 {
 		return remove()
 	}
-	return all[0].config.log.GivenUp(kind, letters, remove)
+	return all[0].log.GivenUp(kind, letters, remove)
 }
 
 // retryMeter is the meter of the retry queue. It counts final letters, and those that are backlog, for their shard.
@@ -95,7 +98,7 @@ func (m retryMeter) Delivered(letters []deadletter.Letter, now time.Time) {
 
 func (m retryMeter) Expired(letters []deadletter.Letter) {
 	for i := range letters {
-		m.meterOf(letters[i].Shard).countExpired(1)
+		m.meterOf(letters[i].Shard).Expired(1)
 	}
 }
 
@@ -113,6 +116,6 @@ func (m retryMeter) meterOf(shard int) *meter {
 	if len(m.shards) == 0 {
 		return m.meter
 	}
-	i := slices.IndexFunc(m.shards, func(w *shardWorker) bool { return w.config.log.Number() == shard })
+	i := slices.IndexFunc(m.shards, func(w *shardWorker) bool { return w.log.Number() == shard })
 	return m.shards[max(i, 0)].meter
 }

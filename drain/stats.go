@@ -157,8 +157,6 @@ type KeyQueue struct {
 	Stuck    bool      // that record has failed, and is in the dead-letter store
 }
 
-const mostListedKeys = 20
-
 // State is the delivery state of a shard.
 type State uint8
 

@@ -18,7 +18,7 @@ func (d *Drain) Work(index int) stages.Work {
 		return d.workOnLetters()
 	}
 	w := d.shards[index]
-	log := w.config.log.Stats()
+	log := w.log.Stats()
 	if log.BacklogRecords == 0 || !log.Confirmed.Before(log.Committed) {
 		return stages.Work{}
 	}
@@ -33,7 +33,7 @@ func (d *Drain) Work(index int) stages.Work {
 }
 
 func (d *Drain) workOnLetters() stages.Work {
-	store := d.room.store.Stats()
+	store := d.room.Store.Stats()
 	toSend := store.Of(deadletter.Requeued, deadletter.Failed, deadletter.Blocked, deadletter.Spilled)
 	if toSend.Letters == 0 {
 		return stages.Work{}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/send"
+	"github.com/weir-agent/weir/drain/internal/shard"
 	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/base/beat"
@@ -40,7 +41,7 @@ func (w *worker) supervise(ctx context.Context, run func(context.Context) error)
 			continue
 		}
 		w.meter.setState(Failed, err.Error())
-		if !errors.Is(err, errPanicked) {
+		if !errors.Is(err, shard.ErrPanicked) {
 			return fmt.Errorf("drain: shard %d: %w", w.meter.shard, err)
 		}
 		beat.Sleep(ctx, w.restartInterval)

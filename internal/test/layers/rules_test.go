@@ -69,8 +69,8 @@ var rules = []rule{
 		reason: "no part of the drain sees the Drain, its options or its statistics",
 	},
 	{
-		from: drainParts("retry lane window send source"), not: drainParts("retry lane window"),
-		reason: "only the drain connects the parts that own the state of records",
+		from: drainParts("retry lane window send source route"), not: drainParts("shard retry lane window"),
+		reason: "only the drain and its shards connect the parts that own the state of records",
 	},
 	{
 		from: drainParts("send source route"), not: drainParts("send source") + " drain/deadletter",
@@ -180,6 +180,8 @@ func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 		"wab/segfile":              "drain",
 		"sources/httpsource":       "sinks",
 		"drain/internal/pace":      "sinks/kafkasink",
+		"drain/internal/shard":     "drain",
+		"drain/internal/send":      "drain/internal/shard",
 		"drain/internal/retry":     "drain",
 		"drain/internal/lane":      "drain/internal/retry",
 		"drain/internal/route":     "drain/internal/source",

@@ -42,6 +42,7 @@ var targets = []target{
 	{"cmd/weir/internal/weidasource", []string{"cmd/weir/internal/weidasource"}},
 	{"drain", []string{"drain"}},
 	{"drain/internal/retry", []string{"drain/internal/retry", "drain"}},
+	{"drain/internal/shard", []string{"drain/internal/shard", "drain"}},
 	{"drain/internal/source", []string{"drain/internal/source", "drain"}},
 	{"drain/internal/window", []string{"drain/internal/window", "drain"}},
 	{"sinks/filesink", []string{"sinks/filesink"}},

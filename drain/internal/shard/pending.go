@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"slices"
@@ -26,10 +26,10 @@ type pending struct {
 	lanes   *lane.Set
 	fresh   *window.Batch // of the records that the freshReader has admitted
 
-	router  *route.Router
-	retries *retry.Queue
-	meter   *meter
-	expiry  source.Expiry
+	router   *route.Router
+	retries  *retry.Queue
+	reporter Reporter
+	expiry   source.Expiry
 
 	// foundUntried is set if the session began with letters that only made way, perhaps under other options.
 	foundUntried bool
@@ -135,7 +135,7 @@ func (w *pending) expire(p *subBatch, now time.Time) bool {
 	var young tally.Ranges
 	young.Add(kept.Spans...)
 	w.ack(tally.Expired, p.lane, p.Without(young))
-	w.meter.countExpired(p.Len() - kept.Len())
+	w.reporter.Expired(p.Len() - kept.Len())
 	w.outbox.replace(p, p.part(kept))
 	return true
 }

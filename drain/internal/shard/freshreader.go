@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"cmp"
@@ -36,7 +36,7 @@ type freshReader struct {
 	nearLimit func() string // may be nil
 
 	run       *freshRun // nil while it is stopped
-	stoppedBy string    // see FreshStats
+	stoppedBy string    // see drain.FreshStats
 	limit     string    // the last result of nearLimit
 	limitTill time.Time // when to ask again
 
@@ -292,11 +292,11 @@ func (f *freshReader) measure(p *subBatch, delivered []record.Record, now time.T
 			stored = append(stored, at)
 		}
 	}
-	f.pending.meter.deliveredNew(stored, sentFirst, now)
+	f.pending.reporter.DeliveredNew(stored, sentFirst, now)
 }
 
 // stats describes the new records.
-func (f *freshReader) stats() (st FreshStats) {
+func (f *freshReader) stats() (st FreshStatus) {
 	if f.run == nil {
 		if !f.began.IsZero() {
 			st.StoppedBy = f.stoppedBy

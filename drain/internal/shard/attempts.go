@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -12,13 +12,13 @@ import (
 
 // attempts starts the calls of a shard, and applies their results. It has no state of its own.
 type attempts struct {
-	pending *pending
-	writer  *letterWriter
-	loop    *send.Loop
-	pacer   *send.Pacer
-	retries *retry.Queue
-	meter   *meter
-	fresh   *freshReader
+	pending  *pending
+	writer   *letterWriter
+	loop     *send.Loop
+	pacer    *send.Pacer
+	retries  *retry.Queue
+	reporter Reporter
+	fresh    *freshReader
 
 	withKeys bool // a function never sees a batch, so its key would be hashed in vain
 }
@@ -28,7 +28,7 @@ func (a *attempts) start(p *subBatch, permit *pace.Permit, finish func(*subBatch
 	batch := p.beginAttempt(a.withKeys)
 	p.permit = permit
 	if hasFailed := !p.history.Since.IsZero(); hasFailed {
-		a.meter.update(func(st *ShardStats) { st.Retried += uint64(p.Len()) })
+		a.reporter.Retried(p.Len())
 	}
 	p.lane.CallStarted(permit, p.history)
 	rule := a.pending.router.Plan.ForCall(p.lane.Rule(), p.Keys)
@@ -90,11 +90,11 @@ func untriedParts(p *subBatch, v send.Result) []*subBatch {
 func (a *attempts) accepted(p *subBatch, v send.Result, passing bool) {
 	delivered := p.Filter(v.IsDelivered)
 	if delivered.Keys != nil {
-		a.meter.deliveredUnqueued(a.pending.keys.Unqueued(delivered).Records, v.Ended)
+		a.reporter.DeliveredUnqueued(a.pending.keys.Unqueued(delivered).Records, v.Ended)
 	}
 	a.fresh.measure(p, delivered.Records, v.Ended)
 	a.pending.ack(tally.Accepted, p.lane, delivered)
-	a.meter.Delivered(delivered.Records, v.Ended)
+	a.reporter.Delivered(delivered.Records, v.Ended)
 
 	findings := p.lane.Accepted(v, p.history, delivered.Extent().To, passing)
 	if findings.OutageEnded { // it may have been the outage of all lanes

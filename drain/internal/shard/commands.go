@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"cmp"
@@ -40,14 +40,12 @@ type asideRequest struct {
 	result chan error // capacity 1
 }
 
-// setAside is Drain.SetAside for one shard.
 func (c *commands) setAside(ctx context.Context, id record.ID) error {
 	r := &asideRequest{id: id, result: make(chan error, 1)}
 	result, err := ask(ctx, c.requests, func() { c.asides = append(c.asides, r) }, r.result)
 	return cmp.Or(err, result)
 }
 
-// betweenSessions ends the shard's session, and runs f before the next one. If ctx is done first, f may still run.
 func (c *commands) betweenSessions(ctx context.Context, f func()) error {
 	done := make(chan struct{})
 	_, err := ask(ctx, c.interrupts, func() {

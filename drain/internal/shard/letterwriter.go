@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"context"
@@ -25,19 +25,16 @@ const noSpacePause = 2 * time.Second
 // errPartlyStored marks a failed write whose records must not be sent from the log, because the store has some of them.
 var errPartlyStored = errors.New("drain: cannot take back a part of a spill")
 
-// letterOverhead is more than the store charges for a letter besides its payload.
-const letterOverhead = 2 << 10
-
 // letterWriter takes the sub-batches in the stages storing and overflow to the dead-letter store. All sub-batches in
 // one stage share a job.
 type letterWriter struct {
-	pending *pending
-	loop    *send.Loop
-	store   *deadletter.Store
-	retries *retry.Queue
-	meter   *meter
-	waits   pace.Waits
-	room    spillRoom
+	pending  *pending
+	loop     *send.Loop
+	store    *deadletter.Store
+	retries  *retry.Queue
+	reporter Reporter
+	waits    pace.Waits
+	room     Room
 
 	ofStoring  writeJob
 	ofOverflow writeJob
@@ -120,7 +117,7 @@ func (w *letterWriter) leaveInLog(all []*subBatch) (found bool) {
 
 // noteFailure reports a failed write, and pauses the spills if the disk is full.
 func (w *letterWriter) noteFailure(err error, now time.Time) {
-	w.meter.Failed(err)
+	w.reporter.Failed(err)
 	if deadletter.IsNoSpace(err) {
 		w.spillAt = now.Add(noSpacePause)
 	}
@@ -151,7 +148,7 @@ func (w *letterWriter) writeOverflow(now time.Time) time.Time {
 		w.ofOverflow.running = false
 		w.stored(all[:written], time.Now())
 		if err != nil {
-			w.meter.Failed(err)
+			w.reporter.Failed(err)
 			w.ofOverflow.due = time.Now().Add(storeFullRetryDelay)
 		}
 	})
@@ -210,8 +207,7 @@ func (w *letterWriter) ackStored(p *subBatch) {
 	if p.letters[0].Kind() == deadletter.Spilled { // the retry queue counts what becomes of them
 		return
 	}
-	w.meter.countFinal(p.letters...)
-	w.meter.DeadLettered(p.letters)
+	w.reporter.Stored(p.letters)
 }
 
 // costOf returns at least the room that the letter of a record takes. A crash may have left it in the store already.
@@ -230,7 +226,7 @@ func (w *letterWriter) roomFor(kind deadletter.Kind, now time.Time) int64 {
 	if now.Before(w.spillAt) {
 		return 0
 	}
-	bytes, _ := w.room.of(kind)
+	bytes, _ := w.room.Of(kind)
 	return bytes
 }
 

@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"cmp"
@@ -21,33 +21,31 @@ type statusReporter struct {
 	loop       *send.Loop
 	pacer      *send.Pacer
 	retries    *retry.Queue
-	meter      *meter
+	reporter   Reporter
+	shard      int
 
 	queuesAt time.Time // when to publish the queues of keys next; zero if there are none
 }
 
 // publish takes the time of the next attempt, and the error that has stopped the batcher.
 func (r *statusReporter) publish(nextAttempt time.Time, readErr error, now time.Time) {
-	state, trouble := r.state(now)
-	proven := r.pacer.ProvenSize()
-	r.meter.update(func(st *ShardStats) {
-		st.InFlight = r.pending.tracker.Batches()
-		st.InFlightRecords = r.pending.outbox.records() + r.pending.keys.Blocked()
-		st.NextAttempt = nextAttempt
-		st.Oldest = r.pending.tracker.Oldest()
-		st.Fresh = r.fresh.stats()
-		st.Trouble = trouble
-		st.OtherStreamsWork = r.pending.lanes.Bypassing()
-		st.WaitsForLetters = r.keySpiller.waitingLane() != nil && r.pending.outbox.empty()
-		st.Blocking = r.blocking()
-		st.RequestRecords = proven.Records
+	outbox := r.pending.outbox
+	r.reporter.Published(Status{
+		Loop:             r.loop.Status(),
+		Health:           r.health(now),
+		StoreIsFull:      outbox.hasStage(overflow) || r.keySpiller.stoppedByStore(),
+		ReadError:        readErr,
+		Batches:          r.pending.tracker.Batches(),
+		Records:          outbox.records() + r.pending.keys.Blocked(),
+		NextAttempt:      nextAttempt,
+		Oldest:           r.pending.tracker.Oldest(),
+		Fresh:            r.fresh.stats(),
+		OtherStreamsWork: r.pending.lanes.Bypassing(),
+		WaitsForLetters:  r.keySpiller.waitingLane() != nil && outbox.empty(),
+		FollowsLetters:   r.followsLetters(),
+		Blocking:         r.blocking(),
+		RequestRecords:   r.pacer.ProvenSize().Records,
 	})
-	r.meter.followsLetters.Store(r.followsLetters())
-	if readErr != nil {
-		r.meter.setState(Failed, readErr.Error())
-		return
-	}
-	r.meter.publishState(state, r.loop.Status())
 }
 
 // followsLetters reports whether the next records may not be sent before letters in the store.
@@ -69,48 +67,50 @@ func (r *statusReporter) publishQueues(now time.Time) time.Time {
 	switch {
 	case w.keys.Blocked() == 0 && !r.queuesAt.IsZero():
 		r.queuesAt = time.Time{}
-		r.meter.setQueues(nil)
+		r.reporter.Queues(nil)
 	case w.keys.Blocked() == 0, r.queuesAt.After(now):
 	case r.queuesAt.IsZero(): // most queues are gone by then
 		r.queuesAt = now.Add(time.Second)
 	default:
 		r.queuesAt = now.Add(time.Second)
 		queues := map[order.ID]KeyQueue{}
-		for _, q := range w.keys.Longest(mostListedKeys) {
+		for _, q := range w.keys.Longest(MostListedKeys) {
 			first := cmp.Or(w.outbox.recordAt(q.First), q.Blocked)
 			queues[q.Key] = KeyQueue{
-				Key: w.router.Keys.Name(first, r.meter.shard), Shard: r.meter.shard, Records: q.Records,
+				Key: w.router.Keys.Name(first, r.shard), Shard: r.shard, Records: q.Records,
 				First: first.ID, Appended: first.Appended,
 			}
 		}
-		r.meter.setQueues(queues)
+		r.reporter.Queues(queues)
 	}
 	return r.queuesAt
 }
 
-// state returns the worst state of any pending record, and the trouble behind it.
-func (r *statusReporter) state(now time.Time) (state State, trouble Trouble) {
+// troubleRanks decides between lanes in the same state, so that the result does not depend on their order.
+var troubleRanks = [...]int{
+	send.BadRecords: 1, send.Denied: 2, send.Flaky: 3, send.Outage: 4, send.RejectsAll: 5, send.Throttled: 6,
+	send.Unreachable: 7,
+}
+
+// health returns the worst state of any pending record, and the trouble behind it.
+func (r *statusReporter) health(now time.Time) (worst send.Health) {
 	for _, l := range r.pending.lanes.All() {
-		of, why := describe(r.healthOf(l, now))
-		// The second condition only keeps the result from depending on the order of the lanes.
-		if of > state || of == state && why > trouble {
-			state = of
-			trouble = why
+		h := r.healthOf(l, now)
+		if h.State > worst.State || h.State == worst.State && troubleRanks[h.Trouble] > troubleRanks[worst.Trouble] {
+			worst = h
 		}
 	}
 	outbox := r.pending.outbox
 	if l := r.keySpiller.waitingLane(); l != nil && outbox.empty() { // all that is left waits for the retry queue
-		state, trouble = describe(r.retries.Health(l.ID()))
+		worst = r.retries.Health(l.ID())
 	}
 	switch {
-	case outbox.hasStage(overflow), r.keySpiller.stoppedByStore():
-		state = DeadLetterFull
 	case r.writer.isFailing():
-		state = max(state, Retrying)
+		worst.State = max(worst.State, send.Retrying)
 	case r.pending.tracker.Batches() > 0 || !outbox.empty():
-		state = max(state, Delivering)
+		worst.State = max(worst.State, send.Delivering)
 	}
-	return state, trouble
+	return worst
 }
 
 func (r *statusReporter) healthOf(l *lane.Lane, now time.Time) send.Health {

@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"context"
@@ -14,30 +14,14 @@ import (
 	"github.com/weir-agent/weir/drain/internal/window"
 )
 
-// sessionConfig is what a session is given. All of it outlasts the session.
-type sessionConfig struct {
-	log      *source.Log
-	commands *commands
-	meter    *meter
-
-	sender      *send.Sender
-	retries     *retry.Queue
-	store       *deadletter.Store
-	room        spillRoom
-	expiry      source.Expiry
-	busyKeys    bool // they may be spilled
-	freshFirst  bool
-	nearLimit   func() string // may be nil
-	isOnlyShard bool
-}
-
 // session delivers the records of one shard, from its cursor on, until a stop, a discard or a panic. It connects the
 // parts of the shard's policy, and gives each a turn in every step. No part knows the session.
 type session struct {
-	config  sessionConfig
-	loop    *send.Loop
-	batches chan func() // each admits a batch
-	readErr error       // the error that has stopped the batcher
+	config   Config
+	commands *commands
+	loop     *send.Loop
+	batches  chan func() // each admits a batch
+	readErr  error       // the error that has stopped the batcher
 
 	pending    *pending
 	writer     *letterWriter
@@ -54,14 +38,14 @@ type session struct {
 }
 
 // runSession returns nil after a stop or an interrupt.
-func runSession(ctx context.Context, c sessionConfig, w send.Worker) error {
-	loop := send.NewLoop(ctx, c.sender, w)
+func runSession(ctx context.Context, c Config, commands *commands, w send.Worker) error {
+	loop := send.NewLoop(ctx, c.Sender, w)
 	defer loop.Close()
 	readCtx, stopReading := context.WithCancel(ctx)
 	defer stopReading()
 
-	batcher, checkpoint := c.log.Open(c.sender.Turns.Join())
-	s := newSession(c, loop, checkpoint)
+	batcher, checkpoint := c.Log.Open(c.Sender.Turns.Join())
+	s := newSession(c, commands, loop, checkpoint)
 	defer s.mover.close()
 	loop.Go(func() { s.read(readCtx, batcher) })
 	loop.Run(send.Task{Step: s.step})
@@ -69,65 +53,65 @@ func runSession(ctx context.Context, c sessionConfig, w send.Worker) error {
 }
 
 // newSession builds the parts from the bottom up. Each gets only parts that were built before it.
-func newSession(c sessionConfig, loop *send.Loop, at source.Checkpoint) *session {
-	router, pacer := c.sender.Router, c.sender.Pacer
+func newSession(c Config, commands *commands, loop *send.Loop, at source.Checkpoint) *session {
+	router, pacer := c.Sender.Router, c.Sender.Pacer
 	waitingLetters := func() int { // spilled ones say nothing about the endpoint
-		return int(c.store.Stats().Of(deadletter.Requeued, deadletter.Failed, deadletter.Blocked).Letters)
+		return int(c.Room.Store.Stats().Of(deadletter.Requeued, deadletter.Failed, deadletter.Blocked).Letters)
 	}
-	s := &session{config: c, loop: loop, batches: make(chan func())}
+	s := &session{config: c, commands: commands, loop: loop, batches: make(chan func())}
 	s.pending = &pending{
-		tracker: window.NewTracker(at, router.Thresholds),
-		keys:    window.NewKeys(c.log.Number(), router.Thresholds),
-		outbox:  newOutbox(),
-		lanes:   lane.NewSet(c.log.Number(), c.sender, waitingLetters),
-		fresh:   new(window.Batch),
-		router:  router,
-		retries: c.retries,
-		meter:   c.meter,
-		expiry:  c.expiry,
+		tracker:  window.NewTracker(at, router.Thresholds),
+		keys:     window.NewKeys(c.Log.Number(), router.Thresholds),
+		outbox:   newOutbox(),
+		lanes:    lane.NewSet(c.Log.Number(), c.Sender, waitingLetters),
+		fresh:    new(window.Batch),
+		router:   router,
+		retries:  c.Retries,
+		reporter: c.Reporter,
+		expiry:   c.Expiry,
 
-		isSerialAndClear: pacer.MostCalls() == 1 && c.store.Stats().Letters == 0,
-		foundUntried:     c.store.InShard(c.log.Number(), deadletter.Blocked, deadletter.Spilled).Letters > 0,
+		isSerialAndClear: pacer.MostCalls() == 1 && c.Room.Store.Stats().Letters == 0,
+		foundUntried:     c.Room.Store.InShard(c.Log.Number(), deadletter.Blocked, deadletter.Spilled).Letters > 0,
 	}
 	s.writer = &letterWriter{
-		pending: s.pending, loop: loop, store: c.store, retries: c.retries, meter: c.meter, waits: c.sender.Waits,
-		room: c.room,
+		pending: s.pending, loop: loop, store: c.Room.Store, retries: c.Retries, reporter: c.Reporter,
+		waits: c.Sender.Waits, room: c.Room,
 	}
-	s.bypass = &bypass{pending: s.pending, writer: s.writer, sender: c.sender, retries: c.retries}
+	s.bypass = &bypass{pending: s.pending, writer: s.writer, sender: c.Sender, retries: c.Retries}
 	s.keySpiller = &keySpiller{
-		pending: s.pending, writer: s.writer, retries: c.retries, turns: c.sender.Turns, busyKeys: c.busyKeys,
+		pending: s.pending, writer: s.writer, retries: c.Retries, turns: c.Sender.Turns, busyKeys: c.SpillBusyKeys,
 		spills: map[spillGroup]spillState{},
 	}
-	s.scanner = &scanner{pending: s.pending, bypass: s.bypass, loop: loop, log: c.log, router: router, retries: c.retries}
-	readers := secondReaders{loop: loop, log: c.log, turns: c.sender.Turns, meter: c.meter}
+	s.scanner = &scanner{pending: s.pending, bypass: s.bypass, loop: loop, log: c.Log, router: router, retries: c.Retries}
+	readers := secondReaders{loop: loop, log: c.Log, turns: c.Sender.Turns, reporter: c.Reporter}
 	s.fresh = &freshReader{
-		pending: s.pending, readers: readers, log: c.log, enabled: c.freshFirst, nearLimit: c.nearLimit,
+		pending: s.pending, readers: readers, log: c.Log, enabled: c.FreshFirst, nearLimit: c.NearLimit,
 	}
 	calls := &attempts{
-		pending: s.pending, writer: s.writer, loop: loop, pacer: pacer, retries: c.retries, meter: c.meter, fresh: s.fresh,
-		withKeys: !c.sender.Independent,
+		pending: s.pending, writer: s.writer, loop: loop, pacer: pacer, retries: c.Retries, reporter: c.Reporter,
+		fresh: s.fresh, withKeys: !c.Sender.Independent,
 	}
 	s.mover = &callMover{
 		pending: s.pending, writer: s.writer, attempts: calls, loop: loop, adopted: map[*retry.Adopted]bool{},
 	}
 	s.busyKeys = &busyKeys{
-		pending: s.pending, writer: s.writer, mover: s.mover, pacer: pacer, enabled: c.busyKeys,
+		pending: s.pending, writer: s.writer, mover: s.mover, pacer: pacer, enabled: c.SpillBusyKeys,
 		counter: &keyCounter{pending: s.pending, readers: readers},
 	}
-	s.hangs = &hangs{pending: s.pending, pacer: pacer, log: c.log}
+	s.hangs = &hangs{pending: s.pending, pacer: pacer, log: c.Log}
 	s.prober = &prober{
-		pending: s.pending, attempts: calls, scanner: s.scanner, loop: loop, log: c.log, router: router,
-		sender: c.sender,
+		pending: s.pending, attempts: calls, scanner: s.scanner, loop: loop, log: c.Log, router: router,
+		sender: c.Sender,
 	}
 	s.dispatcher = &dispatcher{
-		pending: s.pending, attempts: calls, loop: loop, plan: router.Plan, retries: c.retries,
+		pending: s.pending, attempts: calls, loop: loop, plan: router.Plan, retries: c.Retries,
 		keyTurns:    &keyTurns{pending: s.pending, pacer: pacer, retriedLast: map[*lane.Lane]bool{}},
 		freshTurns:  &freshTurns{reader: s.fresh, router: router, shares: map[*lane.Lane]share{}},
-		isOnlyShard: c.isOnlyShard,
+		isOnlyShard: c.IsOnlyShard,
 	}
 	s.status = &statusReporter{
-		pending: s.pending, writer: s.writer, keySpiller: s.keySpiller, loop: loop, pacer: pacer, retries: c.retries,
-		fresh: s.fresh, meter: c.meter,
+		pending: s.pending, writer: s.writer, keySpiller: s.keySpiller, loop: loop, pacer: pacer, retries: c.Retries,
+		fresh: s.fresh, reporter: c.Reporter, shard: c.Log.Number(),
 	}
 	return s
 }
@@ -142,14 +126,14 @@ func (s *session) read(ctx context.Context, batcher *source.Batcher) {
 	}
 	err := batcher.Run(ctx, source.Consumer{
 		Batch: func(b source.Batch) {
-			isOversized := b.Len() == 1 && b.Size().Bytes > s.config.sender.Router.Batch.Bytes
+			isOversized := b.Len() == 1 && b.Size().Bytes > s.config.Sender.Router.Batch.Bytes
 			whenThereIsRoom(func() { s.pending.admit(b) })
 			if isOversized { // the next may be too, so it waits in the log instead of in memory
 				whenThereIsRoom(func() {})
 			}
 		},
-		Failed:   s.config.meter.Failed,
-		Panicked: func(value any) error { return s.config.meter.Panicked(false, value) },
+		Failed:   s.config.Reporter.Failed,
+		Panicked: func(value any) error { return s.config.Reporter.Panicked(false, value) },
 	})
 	if err != nil {
 		s.loop.Post(func() { s.readErr = err })
@@ -158,9 +142,8 @@ func (s *session) read(ctx context.Context, batcher *source.Batcher) {
 
 // step starts every call and job that is ready. Each part returns when it needs its next step, or the zero time.
 func (s *session) step(now time.Time) send.Next {
-	commands := s.config.commands
 	s.confirm() // the cursor has the boundary of a batch before the batch is sent
-	commands.step(s.pending.outbox, s.pending.lanes, now)
+	s.commands.step(s.pending.outbox, s.pending.lanes, now)
 	var nextStep, nextAttempt time.Time
 	if s.loop.MaySend() {
 		nextStep, nextAttempt = s.deliver(now)
@@ -173,8 +156,8 @@ func (s *session) step(now time.Time) send.Next {
 
 	next := send.Next{
 		At:         wait.Earliest(nextStep, nextAttempt, nextWrite, nextStatus),
-		Commands:   commands.requests,
-		Interrupts: commands.interrupts,
+		Commands:   s.commands.requests,
+		Interrupts: s.commands.interrupts,
 		Done:       s.readingHasEnded(),
 	}
 	if !s.loop.Stopping() && s.pending.canAdmit() {
@@ -211,23 +194,18 @@ func (s *session) confirm() {
 		return
 	}
 	// With keys, a restart forms new batches: a merged batch can have any number of blocked records.
-	if !s.config.sender.Router.Plan.Keyed() {
+	if !s.config.Sender.Router.Plan.Keyed() {
 		progress.Boundaries = tracker.Boundaries()
 	}
-	s.config.log.Confirm(progress.Checkpoint)
-	s.config.meter.update(func(st *ShardStats) {
-		st.Batches += progress.Batches
-		st.Skipped += progress.Skipped
-		st.Confirmed = progress.Cursor
-		st.Read = tracker.Read()
-	})
+	s.config.Log.Confirm(progress.Checkpoint)
+	s.config.Reporter.Confirmed(progress, tracker.Read())
 }
 
 // saveCursor makes the last confirm durable if that must not wait.
 func (s *session) saveCursor() {
 	if done, ok := s.pending.tracker.BeginSave(); ok {
 		// The log reports an error, and delivery goes on.
-		s.loop.Background(s.config.log.SaveCursor, func(error) { done() })
+		s.loop.Background(s.config.Log.SaveCursor, func(error) { done() })
 	}
 }
 
@@ -236,5 +214,5 @@ func (s *session) readingHasEnded() bool {
 	if s.readErr == nil || !s.loop.Status().Quiet() {
 		return false
 	}
-	return s.pending.outbox.empty() || errors.Is(s.readErr, errPanicked)
+	return s.pending.outbox.empty() || errors.Is(s.readErr, ErrPanicked)
 }

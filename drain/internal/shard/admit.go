@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"slices"
@@ -124,10 +124,7 @@ func (w *pending) admit(b source.Batch) {
 		before.To = b.Start()
 	}
 	w.tracker.Skip(before)
-	w.meter.update(func(st *ShardStats) {
-		st.FinishedEarlier += uint64(b.AckedEarlier)
-		st.WithoutKey += b.WithoutKey()
-	})
+	w.reporter.Admitted(b)
 
 	batch := window.NewBatch(b)
 	ahead := w.admittedAhead(b)

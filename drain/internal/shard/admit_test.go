@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/lane"
+	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
@@ -19,14 +20,14 @@ import (
 
 func positionAt(index int) wab.Position { return wab.Position{Segment: 1, Index: uint64(index)} }
 
+const usualBatches = 4
+
 // emptyWindow has batches of ten records.
-func emptyWindow(t *testing.T) *pending {
-	opts, err := Options{OrderKey: "{.key}", BatchRecords: 10}.fill()
-	if err != nil {
-		t.Fatal(err)
-	}
-	router := route.New(sinks.Abilities{}, opts.routeConfig(0))
-	sender := send.New(sinks.Discard{}, router, opts.sendConfig(nil))
+func emptyWindow() *pending {
+	router := route.New(sinks.Abilities{}, route.Config{
+		Order: order.Settings{OrderKey: "{.key}"}, Batch: pace.Size{Records: 10, Bytes: 4 << 20}, InFlight: usualBatches,
+	})
+	sender := send.New(sinks.Discard{}, router, send.Config{})
 	return &pending{
 		tracker: window.NewTracker(source.Checkpoint{Cursor: positionAt(1)}, nil),
 		keys:    window.NewKeys(0, nil),
@@ -55,15 +56,15 @@ func TestNoLimitKeepsOutTheBatchAtTheCursor(t *testing.T) {
 		bytes int // of a record
 		limit int // the number of keys that fills the window
 	}{
-		"the usual batches":          {found, 1, defaultInFlight},
+		"the usual batches":          {found, 1, usualBatches},
 		"the most batches":           {stalled, 1, wab.MaxMarks},
 		"the memory of batches":      {stalled, 1 << 20, threshold.WindowBytes.Default() >> 20},
 		"the memory of keys":         {failed, 1 << 20, threshold.WindowBytes.Default() >> 20},
-		"records that await the DLQ": {freshAndRejected, 1, defaultInFlight * 10},
+		"records that await the DLQ": {freshAndRejected, 1, usualBatches * 10},
 	} {
 		for _, keys := range []int{tc.limit - 1, tc.limit, tc.limit + 1} {
 			t.Run(fmt.Sprint(name, ",keys=", keys), func(t *testing.T) {
-				w := emptyWindow(t)
+				w := emptyWindow()
 				payload := make([]byte, tc.bytes)
 				for n := range keys {
 					tc.admit(w, source.List{

@@ -1,4 +1,4 @@
-package drain
+package shard
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 
 // secondReaders starts readers of the log that run ahead of the shard's own batcher.
 type secondReaders struct {
-	loop  *send.Loop
-	log   *source.Log
-	turns turn.Scheduler
-	meter *meter
+	loop     *send.Loop
+	log      *source.Log
+	turns    turn.Scheduler
+	reporter Reporter
 }
 
 // secondReader reads one batch at a time.
@@ -38,7 +38,7 @@ func (s secondReaders) start(from wab.Position, offer func(source.Batch)) *secon
 				}
 			},
 			Failed:   func(error) {},
-			Panicked: func(value any) error { return s.meter.Panicked(false, value) },
+			Panicked: func(value any) error { return s.reporter.Panicked(false, value) },
 		})
 	})
 	return r
