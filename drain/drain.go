@@ -14,10 +14,9 @@ import (
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/shard"
 	"github.com/weir-agent/weir/drain/internal/source"
-	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/delivery/sinktimeout"
-	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -49,11 +48,6 @@ type Drain struct {
 	ran         atomic.Bool
 }
 
-// engineShard is a Shard of package engine, which has settings that Options does not export.
-type engineShard interface {
-	OnQueueFailure() func(error)
-}
-
 // requeueWorker is the shard number of the worker that delivers requeued and parked letters.
 const requeueWorker = -1
 
@@ -62,11 +56,6 @@ var errNoStore = errors.New("drain: the dead-letter store is nil: pass one from 
 // New validates opts and returns a drain that is idle until Run is called. The caller still owns
 // the shards, the sink and the store, and closes them after Run returns.
 func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Options) (*Drain, error) {
-	return newDrain(shards, sink, dead, opts, nil)
-}
-
-func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Options, turns turn.Scheduler,
-) (*Drain, error) {
 	filled, err := opts.fill()
 	if err != nil {
 		return nil, err
@@ -78,31 +67,28 @@ func newDrain[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts
 	if opts.SinkTimeout == 0 {
 		filled.SinkTimeout = sinktimeout.Default(able.Timeout)
 	}
-	routing := filled.routeConfig(opts.MaxInFlight)
-	if len(shards) > 0 {
-		routing.Thresholds = threshold.From(shards[0])
-	}
-	router := route.New(able, routing)
+	hosted := hidden.Get(&opts)
+	router := route.New(able, filled.routeConfig(opts.MaxInFlight))
 	d := &Drain{
-		sender:      send.New(sink, router, filled.sendConfig(turns)),
+		sender:      send.New(sink, router, filled.sendConfig()),
 		flush:       source.NewFlush(),
-		retryWorker: newWorker(requeueWorker, &filled, turns),
+		retryWorker: newWorker(requeueWorker, &filled),
 		room:        shard.Room{Store: dead, Other: filled.RoomToSpill},
 		linger:      filled.Linger,
 	}
 	expiry := source.Expiry{MaxAge: filled.MaxAge, Started: filled.Started}
 	d.retries = retry.New(dead, d.sender, expiry, d.retryWorker.Worker)
-	reading := source.Config{Router: router, Sources: filled.sources(), Linger: filled.Linger, Flush: d.flush}
+	d.retries.StoreFailed = hosted.QueueFailed
+	reading := source.Config{
+		Router: router, Sources: filled.sources(), Linger: filled.Linger, Flush: d.flush, OwnsProcess: hosted.OwnsProcess,
+	}
 	freshFirst := filled.FreshFirst && router.Plan.Concurrency == order.Adaptive
 	if freshFirst {
 		reading.FirstStored = filled.FirstStored
 	}
 	for _, each := range shards {
-		if s, ok := any(each).(engineShard); ok {
-			d.retries.StoreFailed = s.OnQueueFailure()
-		}
 		start := each.Stats()
-		w := newWorker(start.Shard, &filled, turns)
+		w := newWorker(start.Shard, &filled)
 		w.meter.update(func(st *ShardStats) {
 			st.Confirmed = start.Confirmed
 			st.Read = start.Confirmed

@@ -10,8 +10,9 @@ import (
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/send"
-	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
@@ -84,7 +85,12 @@ type Options struct {
 	Jitter func() float64
 	// Observer receives event notifications.
 	Observer Observer
+
+	hosting
 }
+
+// hosting has the options that only weir's own programs can set.
+type hosting = hidden.Field[host.Options]
 
 // Observer is a set of optional callbacks. They must return quickly and must not call the drain.
 //
@@ -258,10 +264,12 @@ func (o *Options) routeConfig(maxInFlight int) route.Config {
 		Rates:      pace.Rates{Records: o.RateLimit, Bytes: o.ByteRateLimit, Requests: o.RequestRateLimit},
 		Batch:      pace.Size{Records: o.BatchRecords, Bytes: o.BatchBytes},
 		InFlight:   o.MaxInFlight,
+		Thresholds: hidden.Get(o).Thresholds,
 	}
 }
 
-func (o *Options) sendConfig(turns turn.Scheduler) send.Config {
+func (o *Options) sendConfig() send.Config {
+	hosted := hidden.Get(o)
 	return send.Config{
 		SinkTimeout:    o.SinkTimeout,
 		HangGrace:      o.HangGrace,
@@ -271,6 +279,8 @@ func (o *Options) sendConfig(turns turn.Scheduler) send.Config {
 		TriesOnArrival: o.TryOnArrival,
 		MinConcurrency: o.MinConcurrency,
 		Waits:          pace.Waits{Least: o.BackoffMin, Most: o.BackoffMax, Hold: o.HoldInterval, Jitter: o.Jitter},
-		Turns:          turns,
+		Independent:    hosted.CallsFunction,
+		Cutoff:         hosted.Cutoff,
+		Turns:          hosted.Turns,
 	}
 }

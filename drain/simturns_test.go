@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/wab"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/shard"
-	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/hidden"
 )
 
 // worker is a goroutine of the drain: that of a shard, or that of the retry queue. It survives a panic in its loop.
@@ -20,7 +20,8 @@ type worker struct {
 	restartInterval time.Duration
 }
 
-func newWorker(shard int, opts *Options, turns turn.Scheduler) worker {
+func newWorker(shard int, opts *Options) worker {
+	turns := hidden.Get(opts).Turns
 	m := newMeter(shard, opts.Observer)
 	return worker{
 		Worker:          send.Worker{Waker: wait.NewWaker(), Turn: turns.Join(), Reporter: m, Activity: new(send.Activity)},

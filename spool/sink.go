@@ -38,9 +38,6 @@ func newQueueSink(sink sinks.Sink, o Options, disk *storage) queueSink {
 	return s
 }
 
-// CallsFunction tells the drain that a slow call says nothing about the others.
-func (s queueSink) CallsFunction() bool { return s.runner != nil }
-
 func (s queueSink) Abilities() sinks.Abilities { return s.able }
 
 // Deliver keeps the records of the daemon's other sources from the sink, which would take their stored form for the

@@ -31,6 +31,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/wab/record"
@@ -92,7 +93,12 @@ type Options struct {
 	Rand io.Reader
 	// Now supplies the timestamps of files and groups; default time.Now.
 	Now func() time.Time
+
+	thresholds
 }
+
+// thresholds lets the engine's simulation scale the limits of a store down.
+type thresholds = hidden.Field[*threshold.Set]
 
 const (
 	defaultMaxBytes = 1 << 30
@@ -184,7 +190,7 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	limits := threshold.From(fsys)
+	limits := hidden.Get(&opts)
 	s := &Store{
 		fs: fsys, opts: opts, maxBytes: opts.MaxBytes, writeLock: make(chan struct{}, 1),
 		limits: limits, fileBytes: int64(limits.Of(threshold.QueueFileBytes)),

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/observe"
@@ -61,14 +62,6 @@ type restart struct {
 	result  chan error
 }
 
-// drainShard gives a drain what its exported options have no field for.
-type drainShard struct {
-	*account.Shard
-	spec *Sink
-}
-
-func (s drainShard) OnQueueFailure() func(error) { return s.spec.QueueFailed }
-
 func (d *Delivery) open(unlimited *slog.Logger) error {
 	d.outages = observe.NewOutages(unlimited, func(shard int) string { return observe.LastError(d.Stats(), shard) })
 	d.restarts = make(chan restart)
@@ -87,18 +80,15 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 
 // replace makes a new drain, while none runs. It owns fresh, which is nil to keep the sink.
 func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
-	var shards []drainShard
-	for _, s := range d.Account.Shards() {
-		shards = append(shards, drainShard{s, &d.spec})
-	}
 	o.SourceSet = d.spec.Sources
 	o.Observer = observe.Drain(d.Log, d.outages, d.Account)
+	hidden.Set(&o, d.spec.Host)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if fresh != nil {
 		d.state.Sink = fresh
 	}
-	next, err := drain.New(shards, d.state.Sink, d.Letters, o)
+	next, err := drain.New(d.Account.Shards(), d.state.Sink, d.Letters, o)
 	if err != nil {
 		return err
 	}
@@ -124,9 +114,7 @@ func (d *Delivery) run(ctx context.Context) error {
 	for {
 		current := d.State()
 		ended := make(chan error, 1)
-		running, stop := context.WithCancel(context.WithoutCancel(ctx)) // for its values
-		context.AfterFunc(current.running, stop)
-		go func() { ended <- current.Drain.Run(running) }()
+		go func() { ended <- current.Drain.Run(current.running) }()
 		select {
 		case err := <-ended:
 			return errors.Join(ErrDrainLost, err)

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/delivery/threshold"
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -55,7 +55,8 @@ func (e *Engine) openQueue(sink string) (Queue, error) {
 		return Queue{}, fmt.Errorf("%w: %w", ErrQueueDir, err)
 	}
 	o := deadletter.Options{MaxBytes: e.opts.QueueBytes, Codec: e.opts.WAL.Codec}
-	letters, err := deadletter.Open(subdir{e.data, dir, e.opts.Thresholds}, o)
+	hidden.Set(&o, e.opts.Thresholds)
+	letters, err := deadletter.Open(subdir{e.data, dir}, o)
 	if err != nil {
 		return Queue{}, err
 	}
@@ -82,12 +83,8 @@ func (e *Engine) makeQueueDir(dir string) error {
 // subdir is a directory of a file system, as a file system.
 type subdir struct {
 	vfs.FS
-	dir    string
-	limits *threshold.Set
+	dir string
 }
-
-// Thresholds is for threshold.From.
-func (s subdir) Thresholds() *threshold.Set { return s.limits }
 
 func (s subdir) of(name string) string                    { return path.Join(s.dir, name) }
 func (s subdir) Open(name string) (vfs.File, error)       { return s.FS.Open(s.of(name)) }

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
-	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/wab"
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
-	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/wab"
 )
 

@@ -20,5 +20,5 @@
 //   - A call without progress for Config.SinkTimeout is canceled. HangGrace later it is abandoned: it fails, and its
 //     late outcomes are ignored. Too many abandoned calls stop new ones, which bounds the memory.
 //   - Each permit returns to the pace once, at the latest in Loop.Close.
-//   - A stop lets no call start, and ends within Config.StopTimeout, or a tenth of that after host.Cutoff.
+//   - A stop lets no call start, and ends within Config.StopTimeout, or a tenth of that after Config.Cutoff.
 package send

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/drain/internal/turn"
 	"github.com/weir-agent/weir/drain/internal/wait"
+	"github.com/weir-agent/weir/internal/base/turn"
 )
 
 // Reporter counts what happens in a loop. It must be safe for concurrent use.
@@ -44,7 +44,7 @@ type Loop struct {
 	abandoned int            // abandoned calls that have not returned
 	jobs      int            // running
 
-	stopAsked <-chan struct{} // once the stop has begun, host.Cutoff or nil
+	stopAsked <-chan struct{} // once the stop has begun, Config.Cutoff or nil
 	stopping  atomic.Bool
 	cancelAt  time.Time // if stopping, when calls are canceled
 	exitAt    time.Time // if stopping, when to stop waiting for them

@@ -8,7 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
-	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -20,8 +20,10 @@ type Config struct {
 	RetryAfterMax  time.Duration
 	PausesKeys     bool // see pace.Limits
 	MinConcurrency int  // likewise
+	Independent    bool // likewise
 	TriesOnArrival bool // see IsHandlersRefusal
 	Waits          pace.Waits
+	Cutoff         <-chan struct{} // see host.Options
 	Turns          turn.Scheduler
 }
 
@@ -30,30 +32,20 @@ type Sender struct {
 	Config
 	Router *route.Router
 	Pacer  *Pacer
-	// Independent is that of pace.Limits.
-	Independent bool
 
 	sink     sinks.Sink
 	paused   atomic.Bool
 	requests *requestMeter
 }
 
-// functionSink is implemented by the sink of package spool.
-type functionSink interface{ CallsFunction() bool }
-
 // New returns a Sender that is not paused.
 func New(sink sinks.Sink, router *route.Router, config Config) *Sender {
 	limits := router.Limits(config.Waits, config.SinkTimeout)
 	limits.PausesKeys = config.PausesKeys
 	limits.MinConcurrency = config.MinConcurrency
-	if s, ok := sink.(functionSink); ok {
-		limits.Independent = s.CallsFunction()
-	}
+	limits.Independent = config.Independent
 	pacer := &Pacer{pace: pace.New(limits)}
-	return &Sender{
-		Config: config, Router: router, Pacer: pacer, Independent: limits.Independent, sink: sink,
-		requests: newRequestMeter(),
-	}
+	return &Sender{Config: config, Router: router, Pacer: pacer, sink: sink, requests: newRequestMeter()}
 }
 
 // SetPaused prevents or allows new calls. The caller then wakes the loops.

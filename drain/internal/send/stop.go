@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/delivery/host"
 )
 
 // stop lets no more calls start, and cancels those that still run after grace.
@@ -19,7 +18,7 @@ func (l *Loop) stop(grace time.Duration) {
 // With a cutoff, it runs twice: when the stop is asked for, and at the cutoff.
 func (l *Loop) stopGracefully() {
 	tenth := l.sender.StopTimeout / 10
-	switch cutoff := host.Cutoff(l.ctx); {
+	switch cutoff := l.sender.Cutoff; {
 	case cutoff == nil:
 		l.stop(9 * tenth)
 	case !l.Stopping():

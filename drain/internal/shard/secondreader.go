@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
-	"github.com/weir-agent/weir/drain/internal/turn"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/wab"
 )
 

@@ -16,6 +16,8 @@ type Config struct {
 	Sources record.SourceSet // other records are skipped
 	Linger  time.Duration
 	Flush   *Flush
+	// OwnsProcess is that of host.Options.
+	OwnsProcess bool
 	// FirstStored, unless it is nil, returns when the first weir stored a record. Those that have ArrivedLate then get
 	// their own Part.
 	FirstStored func(*record.Record) time.Time

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -39,7 +38,7 @@ func isLight(b *Batch) bool { return !isHeavy(b) }
 // batches are read by an ordinary goroutine, because waking the thread would cost more than reading them.
 func (r *Batcher) Run(ctx context.Context, to Consumer) (err error) {
 	defer r.reader.Close() // read-only
-	if !host.OwnsProcess(ctx) {
+	if !r.config.OwnsProcess {
 		return r.readWhile(ctx, to, func(*Batch) bool { return true })
 	}
 	lockBatcherThread()

@@ -16,13 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/drain/internal/pace"
-	"github.com/weir-agent/weir/internal/delivery/host"
 )
 
 // runBatcher reads batches of the given sizes on a new goroutine. It calls each on the thread that has read a batch.
-func runBatcher(ctx context.Context, t *testing.T, each func(), sizes ...int) (err error) {
+func runBatcher(t *testing.T, ownsProcess bool, each func(), sizes ...int) (err error) {
 	r := newRig(t, pace.Size{Records: 1000, Bytes: 1 << 20}, 0)
-	ctx, stop := context.WithCancel(ctx)
+	r.config.OwnsProcess = ownsProcess
+	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	pushNext := func() {
 		if len(sizes) == 0 {
@@ -56,14 +56,14 @@ func TestOnlyHeavyBatchesAreReadAtLowPriority(t *testing.T) {
 	low := max(normal-batcherNice, 1)
 	var got []int
 	note := func() { got = append(got, priority()) }
-	err := runBatcher(host.WithOwnProcess(t.Context()), t, note, heavyRecords, 1, 1, heavyRecords, heavyRecords)
+	err := runBatcher(t, true, note, heavyRecords, 1, 1, heavyRecords, heavyRecords)
 	want := []int{low, low, normal, normal, low} // each follows from the batch before
 	if err != nil || !slices.Equal(got, want) || priority() != normal {
 		t.Errorf("got %v, %v, want %v; the caller has %d", got, err, want, priority())
 	}
 
 	got = nil
-	err = runBatcher(t.Context(), t, note, heavyRecords, heavyRecords)
+	err = runBatcher(t, false, note, heavyRecords, heavyRecords)
 	if err != nil || !slices.Equal(got, []int{normal, normal}) {
 		t.Errorf("in another program: got %v, %v, want the priority %d", got, err, normal)
 	}
@@ -75,7 +75,7 @@ func TestTheThreadExitsWithTheBatcher(t *testing.T) {
 		thread := os.Getpid()
 		// The main thread cannot exit. Go parks it forever instead, so this repeats at most once.
 		for thread == os.Getpid() {
-			err := runBatcher(host.WithOwnProcess(t.Context()), t, func() {
+			err := runBatcher(t, true, func() {
 				thread = unix.Gettid()
 				if panics {
 					panic("test")

@@ -1,31 +1,26 @@
-// Package host lets a program of this module tell a drain how it is hosted, through the context of Drain.Run. Other
-// programs cannot, so their drains leave the process alone.
+// Package host has the options that only the programs of this module can give to a drain. They are a hidden field of
+// drain.Options, which hidden.Set fills. Other programs get the zero value, so their drains leave the process alone.
 package host
 
-import "context"
+import (
+	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
+)
 
-type ownProcessKey struct{}
+// Options tells a drain how it is hosted. Each field is optional.
+type Options struct {
+	// OwnsProcess is set in weir's own programs. Only there may a drain lock a thread, lower its priority and end it.
+	// In another program, that thread could be the main thread, or the parent of a child process with Pdeathsig.
+	OwnsProcess bool
+	// Cutoff makes a stop cancel the calls once this channel is closed, instead of after nine tenths of
+	// drain.Options.StopTimeout. They then have the last tenth to return.
+	Cutoff <-chan struct{}
+	// CallsFunction is set if the sink calls a spool's function, so that a slow call says nothing about the others.
+	CallsFunction bool
+	// QueueFailed is called when the drain cannot read or change a record in the dead-letter queue.
+	QueueFailed func(error)
 
-// WithOwnProcess returns a context for a drain in one of weir's own programs. Only such a drain may lock a thread,
-// lower its priority and end it. In another program, that thread could be the main thread, or the parent of a child
-// process with Pdeathsig.
-func WithOwnProcess(ctx context.Context) context.Context {
-	return context.WithValue(ctx, ownProcessKey{}, true)
-}
-
-// OwnsProcess reports whether ctx comes from WithOwnProcess.
-func OwnsProcess(ctx context.Context) bool { return ctx.Value(ownProcessKey{}) != nil }
-
-type cutoffKey struct{}
-
-// WithCutoff returns a context for a drain whose stop cancels its calls once cutoff is closed, instead of after nine
-// tenths of Options.StopTimeout. They then have the last tenth to return.
-func WithCutoff(ctx context.Context, cutoff <-chan struct{}) context.Context {
-	return context.WithValue(ctx, cutoffKey{}, cutoff)
-}
-
-// Cutoff returns the channel of WithCutoff, or nil.
-func Cutoff(ctx context.Context) <-chan struct{} {
-	cutoff, _ := ctx.Value(cutoffKey{}).(<-chan struct{})
-	return cutoff
+	// Simulations use these to scale the limits down, and to choose the order of goroutines.
+	Thresholds *threshold.Set
+	Turns      turn.Scheduler
 }

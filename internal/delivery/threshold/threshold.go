@@ -71,14 +71,6 @@ type Set struct {
 	reached [Count]atomic.Bool
 }
 
-// From returns the Set that v carries in a method Thresholds, or nil. That is how one passes through a public API.
-func From(v any) *Set {
-	if carrier, ok := v.(interface{ Thresholds() *Set }); ok {
-		return carrier.Thresholds()
-	}
-	return nil
-}
-
 // Of returns the value of a limit.
 func (s *Set) Of(n Name) int {
 	if s == nil {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/fanout"
-	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
@@ -131,6 +130,3 @@ func (s *Shard) Rewound(pos wab.Position) bool {
 	c, ok := s.sinkCursor.(*fanout.Consumer)
 	return ok && c.Rewound(pos)
 }
-
-// Thresholds is for threshold.From.
-func (s *Shard) Thresholds() *threshold.Set { return s.account.opts.Thresholds }

@@ -81,7 +81,7 @@ var rules = []rule{
 		reason: "the window is bookkeeping without I/O",
 	},
 	{
-		from: drainParts("pace blame schedule wait turn"), not: "drain sinks wab",
+		from: drainParts("pace blame schedule wait"), not: "drain sinks wab",
 		reason: "the drain's decisions and waits can each be read and tested alone",
 	},
 	{

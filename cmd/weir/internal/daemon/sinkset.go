@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/system/filesystem"
@@ -50,7 +51,7 @@ func (set *sinkSet) list(cfg config.Config) (all []engine.Sink) {
 			described.Labels = []any{"sink", s.Name}
 		}
 		v := &delivery{overLimit: make(chan struct{}, 1)}
-		described.QueueFailed = v.noteQueueFailure
+		described.Host = host.Options{OwnsProcess: true, QueueFailed: v.noteQueueFailure}
 		described.Open = func(d *engine.Delivery) (sinks.Sink, drain.Options, error) {
 			v.Delivery = d
 			set.deliveries = append(set.deliveries, v)

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/engine/account"
@@ -118,6 +119,7 @@ func (p *Plan) deliverStage(ctx context.Context, shards []*shard, queue *deadlet
 	// The replay reports these in its result, so the drain must not log them.
 	to.Drain.Observer.DeadLettered = func(int, int, string) {}
 	to.Drain.Observer.ItemsDiscarded = func(int, int, string) {}
+	hidden.Set(&to.Drain, host.Options{OwnsProcess: true})
 	d, err := drain.New(shards, to.Sink, queue, to.Drain)
 	if err != nil {
 		return observation{}, err
@@ -129,7 +131,7 @@ func (p *Plan) deliverStage(ctx context.Context, shards []*shard, queue *deadlet
 	}
 	running, stop := context.WithCancel(ctx)
 	ended := make(chan error, 1)
-	go func() { ended <- d.Run(host.WithOwnProcess(running)) }()
+	go func() { ended <- d.Run(running) }()
 	p.await(ctx, d, shards, queue, to)
 	stop()
 	if err := <-ended; err != nil {
