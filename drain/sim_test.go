@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
@@ -39,15 +38,14 @@ func TestKeptSeeds(t *testing.T) {
 	t.Parallel()
 	for _, seed := range keptSeeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			for range testtier.Size(1, 5) { // a fault may depend on the order of goroutines
-				synctest.Test(t, func(t *testing.T) { newHistory(t, seed, false).run() })
-			}
+			orders := testtier.Size(1, 5) // a fault may depend on the order of goroutines
+			inOrdersOf(t, seed, orders, func(t *testing.T) { newHistory(t, seed, false).run() })
 		})
 	}
 }
 
 // TestSimulation checks the eight properties of docs/reference/guarantees.md on generated histories. A seed fixes
-// the history, but not the order of goroutines that wake at the same instant.
+// the history, and the order of goroutines that wake at the same instant.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
 	n := *histories
@@ -61,7 +59,7 @@ func TestSimulation(t *testing.T) {
 	counts, failed := map[string]int{}, 0
 	for seed := *firstSeed; seed < *firstSeed+uint64(n) && failed < 20; seed++ {
 		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			inOrdersOf(t, seed, 1, func(t *testing.T) {
 				h := newHistory(t, seed, false)
 				h.run()
 				mu.Lock()
@@ -235,7 +233,7 @@ func (h *history) requeue() {
 	if _, err := h.dead.Requeue(h.t.Context(), ids...); err != nil {
 		h.t.Fatal(err)
 	}
-	h.scheduler.settle()
+	h.scheduler.Settle()
 	h.counts["requeued letters"] += len(ids)
 }
 
@@ -408,7 +406,7 @@ func (h *history) operate() {
 		n := slices.IndexFunc(h.e.records, func(r *simRecord) bool { return r.id == st.Blocking.ID })
 		if n >= 0 && h.e.records[n].bad != nil && h.storeBytes == 0 {
 			h.must(h.drain.SetAside(h.t.Context(), st.Blocking.ID))
-			h.scheduler.settle()
+			h.scheduler.Settle()
 			h.counts["records set aside by the operator"]++
 		}
 	}

@@ -33,7 +33,7 @@ func TestSimulationWithKeys(t *testing.T) {
 	failed := 0
 	for _, seed := range seeds {
 		run := func(t *testing.T) { newHistory(t, seed, true).run() }
-		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, run) }) {
+		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { inOrdersOf(t, seed, 1, run) }) {
 			failed++
 		}
 		if failed == 20 {

@@ -251,7 +251,7 @@ func (m *mixed) changeHub() {
 	m.logFaults.Add(vfstest.Fault{Kinds: vfstest.ReadAt, Name: "*/seg_*", Gate: slowRead})
 	m.pass(5 * time.Second)
 	slowRead.Release()
-	m.scheduler.settle()
+	m.scheduler.Settle()
 }
 
 func (m *mixed) changeDisks() {
@@ -321,7 +321,7 @@ func (m *mixed) setPaused(to bool) {
 	} else {
 		m.drain.Resume()
 	}
-	m.scheduler.settle()
+	m.scheduler.Settle()
 }
 
 func (m *mixed) requeueSome() {
@@ -334,7 +334,7 @@ func (m *mixed) requeueSome() {
 	n, err := m.dead.Requeue(m.t.Context(), ids...)
 	m.note("requeue %d: %v", n, err)
 	m.mustUnlessDiskFails(err)
-	m.scheduler.settle()
+	m.scheduler.Settle()
 }
 
 func (m *mixed) mustUnlessDiskFails(err error) {
@@ -359,7 +359,7 @@ func (m *mixed) discard(keepBytes int64) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), time.Minute)
 	defer cancel()
 	n, err := m.drain.Discard(ctx, keepBytes)
-	m.scheduler.settle()
+	m.scheduler.Settle()
 	m.locked(func() { m.e.stopping = false })
 	m.note("%d are discarded: %v", n, err)
 	m.mustUnlessDiskFails(err)

@@ -1,6 +1,7 @@
 package drain_test
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"flag"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/test/turntest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -96,6 +98,39 @@ func TestTraces(t *testing.T) {
 func (h tracedHistory) row(t *testing.T) string {
 	var s *sim
 	deterministically(t, func(t *testing.T) { s = h.run(t) })
+	trace := s.trace()
+	if *printTraces {
+		fmt.Printf("%s\n%s", h.name, trace)
+	}
+	return fmt.Sprintf("%s\t%d\t%.8x\n", h.name, len(s.requests()), sha256.Sum256([]byte(trace)))
+}
+
+// TestASeedReplaysExactly runs each history of TestSimulation and TestSimulationWithKeys twice, in a drawn order.
+func TestASeedReplaysExactly(t *testing.T) {
+	t.Parallel()
+	if turntest.Order() == turntest.GoChooses {
+		t.Skip("Go chooses the order of goroutines")
+	}
+	seeds := uint64(cmp.Or(*histories, testtier.Size(2, 100)))
+	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
+		for _, keyed := range []bool{false, true} {
+			t.Run(fmt.Sprintf("seed=%d,keyed=%t", seed, keyed), func(t *testing.T) {
+				var traces [2]string
+				for i := range traces {
+					inOrdersOf(t, seed, 1, func(t *testing.T) {
+						h := newHistory(t, seed, keyed)
+						h.run()
+						traces[i] = h.trace()
+					})
+				}
+				turntest.WantSameTrace(t, traces[0], traces[1])
+			})
+		}
+	}
+}
+
+// trace has a line for each request, and for the statistics of each worker after each wait.
+func (s *sim) trace() string {
 	var trace strings.Builder
 	for _, q := range s.requests() {
 		fmt.Fprintln(&trace, clock(q.at), q.records, q.accepted)
@@ -111,10 +146,7 @@ func (h tracedHistory) row(t *testing.T) string {
 			}
 		}
 	}
-	if *printTraces {
-		fmt.Printf("%s\n%s", h.name, &trace)
-	}
-	return fmt.Sprintf("%s\t%d\t%.8x\n", h.name, len(s.requests()), sha256.Sum256([]byte(trace.String())))
+	return trace.String()
 }
 
 func clock(at time.Time) string { return at.UTC().Format("2 15:04:05.000000000") }
