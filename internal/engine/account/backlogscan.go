@@ -106,6 +106,12 @@ var (
 // scan counts the readable records in set that match. No range of set may span segments.
 func (s *Shard) scan(ctx context.Context, set tally.Ranges, match func(record.Source, wab.Position) bool,
 ) (n uint64, err error) {
+	return s.scanRecords(ctx, set, func(r *record.Record, pos wab.Position) bool { return match(r.Source, pos) })
+}
+
+// scanRecords is like scan, but match gets the whole record.
+func (s *Shard) scanRecords(ctx context.Context, set tally.Ranges, match func(*record.Record, wab.Position) bool,
+) (n uint64, err error) {
 	if len(set) == 0 {
 		return 0, nil
 	}
@@ -119,7 +125,7 @@ func (s *Shard) scan(ctx context.Context, set tally.Ranges, match func(record.So
 		if !pos.Before(end) {
 			return errLastRead
 		}
-		if set.Has(pos) && match(r.Source, pos) {
+		if set.Has(pos) && match(r, pos) {
 			n++
 		}
 		return ctx.Err()
