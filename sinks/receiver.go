@@ -14,4 +14,8 @@ type Receiver struct {
 	// LastError has the form of Outcome.Reason, and stays after a recovery. It is empty if nothing has failed.
 	LastError   string
 	LastErrorAt time.Time
+	// Preferred says that the sink sends its ordered records there while all servers are healthy.
+	Preferred bool
+	// Displaced is empty, except for a home that is not the preferred server. It then says why the sink has not returned.
+	Displaced string
 }

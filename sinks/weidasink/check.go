@@ -40,7 +40,7 @@ func (all *receivers) dueChecks(now time.Time) (due []check) {
 	defer all.mu.Unlock()
 	all.observeLocked(now)
 	for _, r := range all.listed {
-		if !r.needsCheck(now) {
+		if !r.needsCheck(now) && !all.home.wantsCheckOf(r, now) {
 			continue
 		}
 		r.isChecking = true
@@ -80,7 +80,7 @@ func (all *receivers) checked(c check, a *answer, now time.Time) {
 	}
 }
 
-// maintain starts the dials and checks that are due, and logs what has changed. It does not block.
+// maintain starts the dials, the checks and the return that are due, and logs what has changed. It does not block.
 func (s *Sink) maintain() {
 	if len(s.set.urls) == 1 {
 		return
@@ -89,6 +89,7 @@ func (s *Sink) maintain() {
 		s.startDials(s.receivers.dueDials(time.Now()))
 	}
 	s.startChecks()
+	s.startMove()
 	s.logChanges()
 }
 
@@ -105,9 +106,27 @@ func (s *Sink) startChecks() {
 func (s *Sink) sendEmpty(link steer.Link, inquiry int) *answer {
 	ctx, cancel := context.WithTimeoutCause(s.open, s.set.Timeout, errNoProgress)
 	defer cancel()
+	return s.exchangeEmpty(ctx, question{link: link, inquiry: inquiry})
+}
+
+// question is what a batch without records asks.
+type question struct {
+	link    steer.Link
+	inquiry int // the bytes for which it asks for room, or 0
+	// asksDelivery makes it a delivery question about the records of the edge with that hop.
+	asksDelivery bool
+	hop          string
+}
+
+// exchangeEmpty returns the answer to q, or nil if the outcome says nothing about the receiver.
+func (s *Sink) exchangeEmpty(ctx context.Context, q question) *answer {
 	header, body := s.codec.Encode(nil)
-	header.Inquiry = inquiry
-	t, reply, err := s.openOn(ctx, link, s.metaOf(link, header, body))
+	header.Inquiry = q.inquiry
+	meta := s.metaOf(q.link, header, body)
+	if q.asksDelivery {
+		meta.Extensions = append(meta.Extensions, weida.Extension{Key: uplink.QuestionExtension, Value: q.hop})
+	}
+	t, reply, err := s.openOn(ctx, q.link, meta)
 	if errors.Is(err, weida.ErrUnsupported) { // only a record can test a receiver that takes no batches
 		return &answer{share: new(uplink.Share(0, false))}
 	} else if err != nil {
@@ -121,5 +140,5 @@ func (s *Sink) sendEmpty(link steer.Link, inquiry int) *answer {
 	if errors.Is(err, weida.ErrUnsupported) {
 		return new(answer)
 	}
-	return s.answerOf(link, confirm, refusals, err)
+	return s.answerOf(q.link, confirm, refusals, err)
 }

@@ -26,5 +26,5 @@ func Example() {
 	for _, o := range s.Deliver(context.Background(), sinks.Batch{Records: []record.Record{r}, Attempt: 1}) {
 		fmt.Println(o.Verdict, "-", o.Reason)
 	}
-	// Output: retry - the broker is not responding: check that it runs and no firewall blocks UDP
+	// Output: retry - the hub or broker is not responding: check that it runs and no firewall blocks UDP
 }

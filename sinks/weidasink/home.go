@@ -33,11 +33,15 @@ const (
 //	is a web:// fallback                                a reachable direct receiver that is not avoided
 //
 // Without such a receiver, they stay with the home. Another receiver becomes the home only by storing records, so a
-// record that all refuse moves nothing. The recovery of a former home moves nothing either.
+// record that all refuse moves nothing. return.go has the one change that keeps the order: back to a preferred hub.
 type home struct {
 	ranked  []*receiver // by preference
 	current *receiver
 	isUsed  bool // ordered records have been stored
+
+	inFlight int  // requests with ordered records, to any receiver
+	isMoving bool // an attempt to return is running
+	back     returnBackoff
 
 	// awaitedUntil is the end of the grace. It is zero unless the home lacks a link while another receiver has one.
 	awaitedUntil time.Time
@@ -126,6 +130,7 @@ func (h *home) stored(r, from *receiver, now time.Time) (mayReorder bool) {
 		from.avoidedUntil = now.Add(avoidFull)
 	}
 	h.current = r
+	h.back.displaced(now)
 	h.awaitedUntil = time.Time{}
 	isSameHub := r.direct == from || from.direct == r
 	return wasUsed && !isSameHub

@@ -140,7 +140,7 @@ func resolve(o Options) (settings, error) {
 			case err != nil:
 				f.Add("url", "%w: expected weida://sha256:FINGERPRINT@host:7443/queue", err)
 			case remote && !addr.Pinned:
-				f.Add("url", "does not identify the broker: put its fingerprint before the host, "+
+				f.Add("url", "does not identify the hub or broker: put its fingerprint before the host, "+
 					"%s://sha256:FINGERPRINT@%s%s", addr.Carrier.Scheme(), addr.Authority(), addr.Path)
 			case !remote && addr.Carrier != weida.OverUnix:
 				f.Add("url", "has an unsupported scheme: use weida://, web:// or weida+unix://")

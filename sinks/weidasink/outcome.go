@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/uplink"
@@ -14,12 +15,15 @@ import (
 	"github.com/weir-agent/weir/weida"
 )
 
+// eitherKind is what errors call a receiver, until it has said that it is a hub.
+const eitherKind = "hub or broker"
+
 var (
 	// errConnectTimeout means a dial exceeded Options.ConnectTimeout.
-	errConnectTimeout = errors.New("the broker is not responding: check that it runs and no firewall blocks UDP")
-	errNoAnswer       = errors.New("the broker is not responding: check that it runs")
+	errConnectTimeout = errors.New("the hub or broker is not responding: check that it runs and no firewall blocks UDP")
+	errNoAnswer       = errors.New("the hub or broker is not responding: check that it runs")
 	// errNoProgress means an attempt stalled for Options.Timeout.
-	errNoProgress = errors.New("timed out waiting for the broker to read or confirm records")
+	errNoProgress = errors.New("timed out: the hub or broker is connected, but does not read or confirm records")
 	errNoRequests = errors.New("this broker takes no OTLP or stored requests: upgrade it to 1.2.0 or later")
 )
 
@@ -36,7 +40,8 @@ func (s *Sink) confirmOutcome(m *weida.IncomingMeta) sinks.Outcome {
 func (s *Sink) faultOf(addr weida.Address, m *weida.IncomingMeta) string {
 	switch level := m.Achieved.Value; {
 	case !m.Achieved.Set:
-		return fmt.Sprintf("the reply is not a confirm, so there is no queue at %q: correct sink.weida.url", addr.Path)
+		return fmt.Sprintf("the reply is not a confirm, so there is no hub and no queue at %q: correct sink.weida.url",
+			addr.Path)
 	case level < s.set.level:
 		return fmt.Sprintf("the broker confirms %q, but sink.weida.required_ack is %q: give its queue a store on disk, "+
 			"or lower required_ack", level.String(), s.set.RequiredAck)
@@ -61,12 +66,20 @@ func (s *Sink) errorOutcome(err error) sinks.Outcome {
 
 // errorOutcomeAt is errorOutcome for an error of the receiver at addr.
 func (s *Sink) errorOutcomeAt(addr weida.Address, err error) sinks.Outcome {
+	o := s.classify(addr, err)
+	if s.receivers.isHubAt(addr) {
+		o.Reason = strings.Replace(o.Reason, eitherKind, "hub", 1)
+	}
+	return o
+}
+
+func (s *Sink) classify(addr weida.Address, err error) sinks.Outcome {
 	if op, ok := errors.AsType[*weida.OpError](err); ok {
 		err = op.Err // omit the long, already known address
 	}
 	if untrusted, ok := errors.AsType[*weida.UntrustedError](err); ok {
 		return hold("%s presented a different key than sink.weida.url specifies, so nothing was sent: %s. If this is "+
-			"the right broker, correct the address",
+			"the right hub or broker, correct the address",
 			addr.Authority(), untrusted.Fingerprint)
 	}
 	switch {
@@ -75,28 +88,29 @@ func (s *Sink) errorOutcomeAt(addr weida.Address, err error) sinks.Outcome {
 	case errors.Is(err, weida.ErrUnknownEndpoint) && s.recentlyConfirmed():
 		return sinks.Outcome{
 			Verdict: sinks.Retry,
-			Reason: fmt.Sprintf("the queue has disappeared: the broker may be restarting (%.200q)",
+			Reason: fmt.Sprintf("the path has disappeared: the hub or broker may be restarting (%.200q)",
 				addr.Path),
 		}
 	case errors.Is(err, weida.ErrUnknownEndpoint):
 		return noQueue(addr)
 	case errors.Is(err, weida.ErrUnsupported):
-		return hold("the broker has an endpoint but no queue at %q: correct sink.weida.url", addr.Path)
+		return hold("there is an endpoint, but no hub and no queue at %q: correct sink.weida.url", addr.Path)
 	case errors.Is(err, weida.ErrTLS):
 		return hold("the handshake failed; if the hub or broker only accepts known keys, add this one: %s (%v)",
 			s.key, err)
 	case errors.Is(err, weida.ErrNegotiation):
-		return hold("the broker does not guarantee what sink.weida.required_ack = %q needs: all of its queues must "+
-			"flush to disk. Change its queues, or lower required_ack (%v)",
+		return hold("the hub or broker does not guarantee what sink.weida.required_ack = %q needs: lower required_ack. "+
+			"At a broker, you can instead make all queues flush to disk (%v)",
 			s.set.RequiredAck, err)
 	case errors.Is(err, weida.ErrLimitExceeded):
-		return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the broker is at a limit: " +
+		return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the hub or broker is at a limit: " +
 			err.Error())}
 	case errors.Is(err, weida.ErrRejected):
-		return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the broker refused " +
+		return sinks.Outcome{Verdict: sinks.Retry, Reason: sinks.CleanReason("the hub or broker refused " +
 			"the record: " + err.Error())}
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return sinks.Outcome{Verdict: sinks.Retry, Reason: "the attempt was canceled before the broker confirmed it"}
+		const reason = "the attempt was canceled before the hub or broker confirmed it"
+		return sinks.Outcome{Verdict: sinks.Retry, Reason: reason}
 	}
 	timedOut := errors.Is(err, errNoProgress)
 	return sinks.Outcome{Verdict: sinks.Retry, TimedOut: timedOut, Reason: sinks.CleanReason(err.Error())}
@@ -126,6 +140,7 @@ func (s *Sink) answerOf(link steer.Link, confirm *weida.IncomingMeta, refusals u
 		}
 		share, _ := confirm.Extension(uplink.BatchExtension)
 		a := &answer{refused: refusals, room: roomOf(confirm), share: &share}
+		_, a.isDelivered = confirm.Extension(uplink.QuestionExtension)
 		if len(refusals) > 0 {
 			a.reason = sinks.CleanReason(refusals[0].Reason)
 		}
@@ -137,7 +152,7 @@ func (s *Sink) answerOf(link steer.Link, confirm *weida.IncomingMeta, refusals u
 	case isUnsent && !errors.Is(err, errNoProgress), errors.Is(err, errNoBatches), refusedUnread(err):
 		return nil
 	case errors.Is(err, errNoProgress):
-		return &answer{state: slow, reason: errNoProgress.Error()}
+		return &answer{state: slow, reason: s.errorOutcomeAt(addr, errNoProgress).Reason}
 	case errors.Is(err, weida.ErrUnknownEndpoint):
 		return &answer{state: refused, reason: noQueue(addr).Reason}
 	case replied && reply.Code == uplink.CodeLater:
@@ -156,7 +171,7 @@ func (s *Sink) answerOf(link steer.Link, confirm *weida.IncomingMeta, refusals u
 }
 
 func noQueue(addr weida.Address) sinks.Outcome {
-	return hold("the broker has no queue at %q: create it, or correct sink.weida.url", addr.Path)
+	return hold("there is no hub and no queue at %q: correct sink.weida.url, or create the queue", addr.Path)
 }
 
 // roomOf returns the room that a confirm states, or nil.

@@ -69,7 +69,9 @@ type receiver struct {
 	lacksRoom    bool      // it is full by its own statement, and not merely busy
 	refusedBytes int       // the size of the first record of the last batch that it refused
 	avoidedUntil time.Time // as a home
+	healthySince time.Time // zero unless it is reachable, and has answered on its link
 	answers      int
+	answeredAt   time.Time
 	isChecking   bool
 
 	lastError        string
@@ -87,6 +89,7 @@ type receiver struct {
 
 	share         int // the batches that it allows in flight, or 0 for any number
 	needsOrder    bool
+	isHub         bool // its last confirm said that it answers delivery questions, unlike an older hub or a broker
 	hasConfirmed  bool
 	inFlight      int // requests
 	bytesInFlight int
@@ -100,10 +103,19 @@ func (r *receiver) observe(up []steer.Link, now time.Time) {
 		r.noteError("the connection was lost, or the receiver has stopped responding", now)
 	}
 	r.isLinked = at >= 0
-	if !r.isLinked || up[at] == r.link {
-		return
+	if r.isLinked && up[at] != r.link {
+		r.adopt(up[at])
 	}
-	r.link = up[at]
+	switch isHealthy := r.takesRecords() && r.hasAnswered; {
+	case !isHealthy:
+		r.healthySince = time.Time{}
+	case r.healthySince.IsZero():
+		r.healthySince = now
+	}
+}
+
+func (r *receiver) adopt(link steer.Link) {
+	r.link = link
 	r.dial = dialBackoff{}
 	r.hasAnswered = false
 	r.isLeaving = false
@@ -130,6 +142,10 @@ func (r *receiver) isReady(now time.Time) bool {
 // hasFailedFor reports whether several requests in a row have failed, the first at least d ago.
 func (r *receiver) hasFailedFor(d time.Duration, now time.Time) bool {
 	return r.failures > 1 && now.Sub(r.failingSince) >= d
+}
+
+func (r *receiver) hasBeenHealthyFor(d time.Duration, now time.Time) bool {
+	return !r.healthySince.IsZero() && now.Sub(r.healthySince) >= d
 }
 
 func (r *receiver) noteError(reason string, now time.Time) {
@@ -167,6 +183,7 @@ func (r *receiver) rest(s state, now time.Time) {
 		first = firstSlowRest
 	}
 	r.state = s
+	r.healthySince = time.Time{}
 	r.until = now.Add(first << min(r.failures, restDoublings))
 }
 
@@ -187,6 +204,8 @@ type answer struct {
 	room    *uplink.Room    // nil if it is not stated
 	share   *string         // the BatchExtension of a confirm
 	reason  string          // why records were not stored, or ""
+
+	isDelivered bool // the confirm answers a delivery question with yes
 }
 
 // hasStoredAny reports whether the answer to t confirms a record.
@@ -201,6 +220,7 @@ func (a *answer) hasStoredAny(t *turn) bool {
 // heard applies what the answers to batches and to checks have in common.
 func (r *receiver) heard(a answer, now time.Time) {
 	r.answers++
+	r.answeredAt = now
 	r.hasAnswered = true
 	if a.reason != "" {
 		r.noteError(a.reason, now)
@@ -208,6 +228,7 @@ func (r *receiver) heard(a answer, now time.Time) {
 	if a.share != nil {
 		r.share = uplink.ParseShare(*a.share)
 		r.needsOrder = uplink.NeedsOrder(*a.share)
+		r.isHub = uplink.IsOfHub(*a.share)
 		r.hasConfirmed = true
 	}
 }

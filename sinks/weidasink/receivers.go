@@ -25,6 +25,9 @@ type receivers struct {
 	latest  *receiver  // got the last request, or is nil; the rotation continues after it
 	home    home
 	changed event.Event
+
+	questioned *receiver // gets no requests, because it is asked about those that it has got; or nil
+	hop        string    // the edge's entry in the Via of its records, or ""
 }
 
 // newReceivers returns the table for urls, which must be valid and distinct.
@@ -51,6 +54,13 @@ func newReceivers(urls []string, edgeKey string, links func() []steer.Link) *rec
 }
 
 func (all *receivers) addressOf(url string) weida.Address { return all.byURL[url].addr }
+
+// isHubAt reports whether the receiver at addr has said that it is a hub.
+func (all *receivers) isHubAt(addr weida.Address) bool {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return slices.ContainsFunc(all.listed, func(r *receiver) bool { return r.isHub && r.addr == addr })
+}
 
 // observeLocked brings the table up to date with the links, and reports whether any is up.
 func (all *receivers) observeLocked(now time.Time) (hasLink bool) {
@@ -153,7 +163,7 @@ func (all *receivers) candidatesLocked(isOrdered bool, now time.Time) []*receive
 	} else {
 		only = soonest(all.listed)
 	}
-	if only == nil || only.isLeaving {
+	if only == nil || only.isLeaving || only == all.questioned {
 		return nil
 	}
 	return []*receiver{only}
@@ -164,7 +174,7 @@ func (all *receivers) candidatesLocked(isOrdered bool, now time.Time) []*receive
 func (all *receivers) readyLocked(now time.Time) []*receiver {
 	next := slices.Index(all.listed, all.latest) + 1
 	ready := slices.Concat(all.listed[next:], all.listed[:next])
-	ready = slices.DeleteFunc(ready, func(r *receiver) bool { return !r.isReady(now) })
+	ready = slices.DeleteFunc(ready, func(r *receiver) bool { return !r.isReady(now) || r == all.questioned })
 	ready = withoutSpares(ready, func(r *receiver) bool { return r.isFallback })
 	ready = withoutSpares(ready, func(r *receiver) bool { return r.speed.lags(now) })
 	slices.SortStableFunc(ready, func(a, b *receiver) int { return a.inFlight - b.inFlight })
@@ -224,6 +234,7 @@ func (all *receivers) beginLocked(r *receiver, isOrdered bool) *turn {
 	t := &turn{link: r.link, isOrdered: isOrdered}
 	if all.usesHomeLocked(isOrdered) {
 		t.home = all.home.current
+		all.home.inFlight++
 	}
 	return t
 }
@@ -271,6 +282,12 @@ func (all *receivers) finish(t *turn, a *answer, now time.Time) (res result) {
 	r := all.byURL[t.link.URL]
 	r.inFlight--
 	r.bytesInFlight -= t.bytes
+	if t.home != nil {
+		all.home.inFlight--
+	}
+	if len(t.records) > 0 {
+		all.hop = t.records[0].LastHop()
+	}
 	if a == nil || r.link != t.link {
 		return res
 	}

@@ -26,9 +26,12 @@ type hub struct {
 	fault            atomic.Value // a string
 	uploaded, stored atomic.Int64 // bytes of requests, and records
 	needsOrder       atomic.Bool
-	socket           *hubSocket
-	listener         *weida.Listener
-	key              *weida.Identity
+	// A hub that answers questions delivers each batch after lag, unless its sink is stuck.
+	answersQuestions, isStuck   atomic.Bool
+	lag, undelivered, questions atomic.Int64
+	socket                      *hubSocket
+	listener                    *weida.Listener
+	key                         *weida.Identity
 }
 
 // hubSocket counts the bytes in both directions, and can drop all packets or limit the rate at which they arrive.
@@ -89,7 +92,13 @@ func (h *hub) answer(in *weida.IncomingRequest) {
 	defer in.Close()
 	body, _ := in.Body().Collect(uplink.MaxBytes) // the sink may have gone
 	h.uploaded.Add(int64(len(body)))
-	switch h.fault.Load() {
+	text, _ := in.Meta().Extension(uplink.BatchExtension)
+	header := checked(uplink.ParseHeader(text))
+	fault := h.fault.Load()
+	if fault == "takes only empty batches" && header.Records+header.Inquiry > 0 {
+		fault = "out of room"
+	}
+	switch fault {
 	case "full":
 		in.Fail(&weida.ReplyError{Code: uplink.CodeLater, Message: "the log is full"})
 	case "out of room":
@@ -99,9 +108,12 @@ func (h *hub) answer(in *weida.IncomingRequest) {
 	case "hung":
 		<-in.Canceled()
 	default:
-		text, _ := in.Meta().Extension(uplink.BatchExtension)
-		h.stored.Add(int64(checked(uplink.ParseHeader(text)).Records))
+		records := int64(header.Records)
+		h.stored.Add(records)
 		mark := []weida.Extension{{Key: uplink.BatchExtension, Value: uplink.Share(0, h.needsOrder.Load())}}
+		if h.answersQuestions.Load() {
+			mark = h.deliverAndAnswer(in, records)
+		}
 		_ = in.Respond(in.Context(), weida.Meta{Achieved: weida.Some(weida.LevelStored), Extensions: mark}, nil)
 	}
 }

@@ -8,7 +8,7 @@
 //
 // Each Deliver call is one attempt. The first Deliver or report of the backlog dials, and package weida
 // redials a lost link. The table in receivers.go chooses the link and the size for each request.
-// Ordered records keep to one receiver (home.go), and the others are divided by speed (speed.go).
+// Ordered records keep to one receiver (home.go, return.go), and the others are divided by speed (speed.go).
 package weidasink
 
 import (
@@ -184,8 +184,8 @@ func (s *Sink) Fallback() string {
 	if !s.set.direct || len(links) == 0 {
 		return ""
 	}
-	return "records go over TCP (web://), because the broker does not answer over QUIC: check whether a firewall " +
-		"blocks UDP"
+	return "records go over TCP (web://), because the hub or broker does not answer over QUIC: check whether a " +
+		"firewall blocks UDP"
 }
 
 // Close closes the link, so a Deliver in progress returns Retry. It may be called more than once.

@@ -306,7 +306,7 @@ func TestOptionsCheck(t *testing.T) {
 		{"good", Options{URL: good}, nil},
 		{"nothing", Options{}, []string{"url: is required"}},
 		{"no address", Options{URL: "http://host/"}, []string{"url: invalid address"}},
-		{"no pin", Options{URL: "weida://host:7443/q"}, []string{"url: does not identify the broker"}},
+		{"no pin", Options{URL: "weida://host:7443/q"}, []string{"url: does not identify the hub or broker"}},
 		{"a bus", Options{URL: "weida+inproc://bus/q"}, []string{"url: has an unsupported scheme"}},
 		{
 			"labels",

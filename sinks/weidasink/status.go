@@ -35,13 +35,18 @@ func (r *receiver) shownState(isChecked bool, now time.Time) state {
 }
 
 func (all *receivers) describeLocked(r *receiver, now time.Time) sinks.Receiver {
-	return sinks.Receiver{
+	described := sinks.Receiver{
 		URL:         r.url,
 		State:       r.shownState(len(all.listed) > 1, now).String(),
 		Home:        all.home.isUsed && all.home.current == r,
 		LastError:   r.lastError,
 		LastErrorAt: r.lastErrorAt,
 	}
+	described.Preferred = all.home.isUsed && all.home.ranked[0] == r
+	if described.Home {
+		described.Displaced = all.home.whyDisplaced(now)
+	}
+	return described
 }
 
 // describe implements sinks.Abilities.Receivers.

@@ -91,6 +91,9 @@ func (t *Table) OnHost(name string) *Table {
 	return t
 }
 
+// IsForwarded reports whether the records of a source are in envelopes.
+func (t *Table) IsForwarded(source record.Source) bool { return t.routes[source].form == Forwarded }
+
 // withKey returns the table for a sink that authenticates with that key.
 func (t *Table) withKey(key string) *Table {
 	keyed := &Table{instance: t.instance, hop: uplink.Hop(key, t.instance), routes: t.routes}

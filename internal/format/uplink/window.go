@@ -26,9 +26,11 @@ func ParseShare(share string) int {
 }
 
 // NeedsOrder reports whether the BatchExtension of a confirm asks for records in order.
-func NeedsOrder(share string) bool {
+func NeedsOrder(share string) bool { return hasFlag(share, inOrder) }
+
+func hasFlag(share string, flag byte) bool {
 	_, n := binary.Uvarint([]byte(share))
-	return n > 0 && n < len(share) && share[n]&inOrder != 0
+	return n > 0 && n < len(share) && share[n]&flag != 0
 }
 
 // Window holds a sender to the share that its receiver has stated last. A batch beyond it would be refused, after

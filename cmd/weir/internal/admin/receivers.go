@@ -13,6 +13,8 @@ type Receiver struct {
 	Home        bool      `json:"home"`
 	LastError   string    `json:"last_error,omitempty"`
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+	Preferred   bool      `json:"preferred,omitempty"`
+	Displaced   string    `json:"displaced,omitempty"`
 }
 
 // ReceiverStates returns the values of Receiver.State.

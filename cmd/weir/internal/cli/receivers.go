@@ -24,16 +24,23 @@ func printReceivers(out io.Writer, s *admin.SinkState, now time.Time) error {
 	fmt.Fprintf(out, "Receivers of sink %s\n", s.Name)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "RECEIVER\tSTATE\tLAST ERROR")
+	displaced := ""
 	for _, r := range s.Receivers {
 		state := r.State
 		if r.Home {
 			state += ", home"
+			displaced = r.Displaced
+		} else if r.Preferred {
+			state += ", preferred"
 		}
 		lastError := "-"
 		if r.LastError != "" {
 			lastError = units.RoundTime(now.Sub(r.LastErrorAt)) + " ago: " + r.LastError
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\n", fingerprintInURL.ReplaceAllString(r.URL, "$1…@"), state, lastError)
+	}
+	if displaced != "" {
+		fmt.Fprintf(w, "This edge is displaced: %s.\n", displaced)
 	}
 	fmt.Fprintln(w)
 	return w.Flush()

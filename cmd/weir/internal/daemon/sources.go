@@ -32,6 +32,7 @@ func (ins *inputs) openSources(cfg config.Config, accepts func() bool) error {
 		Accepts:  accepts,
 		Sandbox:  ins.sinks.sandbox,
 		Watch:    ins.storage.engine.Watch,
+		Backlog:  hubBacklog{ins.storage, ins.sinks},
 	}
 	for _, sink := range cfg.AllSinks() {
 		if sink.Type == "file" {

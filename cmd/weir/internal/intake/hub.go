@@ -37,7 +37,7 @@ func groupOfHubs(all []Source) *weidasource.Group {
 func openHub(h host, o weidasource.Options) (opened, error) {
 	i := h.intake
 	s, err := weidasource.New(o, weidasource.Hub{
-		Name: h.Name, Log: i.Log.Writable()[0], Data: i.Data, Downstream: &i.Downstream,
+		Name: h.Name, Log: i.Log.Writable()[0], Data: i.Data, Downstream: &i.Downstream, Backlog: i.Backlog,
 		MaxBytes: i.Log.MaxBytes, UsedBytes: i.Log.UsedBytes,
 		Route: h.Route, Group: i.hubGroup, Sinks: h.Sinks, Logger: i.Unlimited,
 		Trouble: func(reason string) { // nothing is lost: the edge or the queue keeps what is not taken

@@ -57,6 +57,8 @@ type Environment struct {
 	Accepts func() bool
 	// Sandbox explains tailed paths that are hidden.
 	Sandbox filesystem.Sandbox
+	// Backlog tells a hub whether it has delivered an edge's records.
+	Backlog weidasource.Backlog
 }
 
 // Intake holds the enabled sources. The zero value has none.

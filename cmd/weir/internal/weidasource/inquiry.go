@@ -62,6 +62,8 @@ func (s *Source) answerInquiry(sender string, header uplink.Header) (answer, err
 type answer struct {
 	refused uplink.Refusals
 	room    *uplink.Room // nil if it is not stated
+	// isDelivered answers a delivery question with yes.
+	isDelivered bool
 }
 
 // answerWith returns the answer to a batch, which states the room if it refuses records.
@@ -69,7 +71,7 @@ func (s *Source) answerWith(refused uplink.Refusals) answer {
 	if len(refused) == 0 {
 		return answer{}
 	}
-	return answer{refused, new(s.room())}
+	return answer{refused: refused, room: new(s.room())}
 }
 
 // forPeer returns what a peer is told about an error of the log, which may name files.

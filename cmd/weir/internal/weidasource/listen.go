@@ -129,6 +129,10 @@ func (s *Source) answer(ctx context.Context, in *weida.IncomingRequest) {
 			s.refuse(in, uplink.CodeLater, err)
 			return
 		}
+		question, isAsked := in.Meta().Extension(uplink.QuestionExtension)
+		if isAsked && a.isBatch && a.header.Records == 0 {
+			reply.isDelivered = s.awaitDelivered(ctx, in.Meta().Peer, uplink.HopOfQuestion(question))
+		}
 		s.confirm(in, a.isBatch, reply)
 	}
 }
@@ -159,11 +163,14 @@ func (s *Source) keep(peer weida.PeerIdentity, a arrival) (answer, error) {
 func (s *Source) confirm(in *weida.IncomingRequest, ofBatch bool, a answer) {
 	confirm := weida.Meta{Achieved: weida.Some(weida.LevelStored)}
 	if ofBatch {
-		share := uplink.Share(s.shares.each(), s.hub.Downstream.NeedsOrder())
+		share := uplink.ShareOfHub(s.shares.each(), s.hub.Downstream.NeedsOrder())
 		confirm.Extensions = []weida.Extension{{Key: uplink.BatchExtension, Value: share}}
 		if a.room != nil {
 			room := weida.Extension{Key: uplink.RoomExtension, Value: a.room.String()}
 			confirm.Extensions = append(confirm.Extensions, room)
+		}
+		if a.isDelivered {
+			confirm.Extensions = append(confirm.Extensions, weida.Extension{Key: uplink.QuestionExtension})
 		}
 	} else if len(a.refused) > 0 {
 		_ = in.Refuse(weida.CodeRejected, a.refused[0].Reason) // see refuse

@@ -38,7 +38,8 @@ type testHub struct {
 	log     *wab.Log
 	full    atomic.Bool
 	ordered atomic.Bool
-	room    atomic.Int64  // appends that a full log still takes
+	room    atomic.Int64 // appends that a full log still takes
+	backlog testBacklog
 	said    launch.Buffer // its log and its troubles
 }
 
@@ -49,6 +50,7 @@ func openHub(t *testing.T, disk *vfstest.Disk) *testHub {
 		Admit: func(int64) bool { return !h.full.Load() || h.room.Add(-1) >= 0 },
 	}))
 	t.Cleanup(func() { h.log.Close() })
+	h.backlog.log = h.log.Shards()[0]
 	return h
 }
 
@@ -57,6 +59,7 @@ func (h *testHub) wiring() Hub {
 	routes := map[string]sources.Log{PlainPath: sources.Tagged(shard, 1), "/v1/traces": sources.Tagged(shard, 2)}
 	return Hub{
 		Log: shard, Data: h.faults, MaxBytes: h.log.MaxBytes, UsedBytes: h.log.UsedBytes, Downstream: h,
+		Backlog: &h.backlog,
 		Route:   func(path string) sources.Log { return routes[path] },
 		Trouble: func(reason string) { fmt.Fprintln(&h.said, reason) }, Logger: slog.New(slog.NewTextHandler(&h.said, nil)),
 	}

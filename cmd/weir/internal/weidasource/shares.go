@@ -32,6 +32,13 @@ func (s *shares) begin(peer weida.PeerIdentity) bool {
 	return true
 }
 
+// isInProgress reports whether peer has a batch in progress.
+func (s *shares) isInProgress(peer weida.PeerIdentity) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.byPeer[peer] > 0
+}
+
 // each returns the share of a peer at present, which a confirm passes on.
 func (s *shares) each() int {
 	s.mu.Lock()

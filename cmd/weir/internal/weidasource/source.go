@@ -47,6 +47,7 @@ type Hub struct {
 	MaxBytes   func() int64
 	UsedBytes  func() int64
 	Downstream Downstream
+	Backlog    Backlog
 	// Route returns the same log for the records at a path, or nil if no sink takes them.
 	Route func(path string) sources.Log
 	// Group is nil unless the weir has several weida sources. Sinks then names the sinks that take a path.
@@ -83,6 +84,7 @@ type Source struct {
 	shares     shares
 	reach      reach
 	store      *store
+	surveyor   *surveyor
 	fleet      fleet
 	sharedKeys sharedKeys
 	work       sync.WaitGroup
@@ -131,6 +133,7 @@ func New(o Options, hub Hub) (*Source, error) {
 		return nil, err
 	}
 	s.store = newStore(hub)
+	s.surveyor = newSurveyor(hub.Backlog)
 	s.peers.Guard(s.runtime)
 	if !o.listens() {
 		return s, nil

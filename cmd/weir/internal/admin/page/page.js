@@ -254,10 +254,15 @@ function fleet(st) {
 // The state of a sink's only receiver is that of the sink, so it gets no row.
 function receivers(st) {
 	const ago = r => time(Math.max(0, (Date.now() - Date.parse(r.last_error_at)) / 1000));
+	const role = r => {
+		if (r.displaced) return `, home. This edge is displaced: ${r.displaced}.`;
+		if (r.home) return ", home";
+		return r.preferred ? ", preferred" : "";
+	};
 	const row = (sink, r) => make("tr", {},
 		make("th", { scope: "row" }, visible(r.url.replace(/sha256:(\w{8})\w+@/, "$1…@"))),
 		make("td", {}, visible(sink.name)),
-		make("td", {}, r.home ? `${r.state}, home` : r.state),
+		make("td", {}, r.state + role(r)),
 		make("td", {}, r.last_error ? `${ago(r)} ago: ${visible(r.last_error)}` : "–"));
 	const rows = st.sinks.filter(s => s.receivers?.length > 1).flatMap(s => s.receivers.map(r => row(s, r)));
 	const head = make("tr", {}, ...["Receiver", "Sink", "State", "Last error"].map(t => make("th", { scope: "col" }, t)));
