@@ -17,6 +17,7 @@ type Lane struct {
 	id     pace.Lane
 	stream route.Stream
 	sender *send.Sender
+	parked func() int // see NewSet
 
 	classifier  blame.Classifier
 	backoff     pace.Backoff

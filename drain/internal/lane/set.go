@@ -32,6 +32,7 @@ func (s *Set) Of(stream route.Stream) *Lane {
 		l = &Lane{
 			id: stream.In(s.shard), stream: stream, sender: s.sender,
 			classifier: blame.NewClassifier(stream.Rule, s.parked()),
+			parked:     s.parked,
 		}
 		s.byStream[stream] = l
 		s.all = append(s.all, l)

@@ -25,13 +25,16 @@ import (
 const slowLook = 2 * order.Transient
 
 // CallKind returns the kind of the next call other than a probe. A retry of a watch skips the pause of a quota, as a
-// probe does. So does a new record of a lane that has been silent for slowLook, because only another shard's records
-// may be throttled. skipsAt is when the latter begins, if that is still to come.
+// probe does. So does a new record of a lane that has been silent for slowLook, because the endpoint may throttle only
+// the records of another shard, or those that are parked. skipsAt is when the latter begins, if that is still to come.
 func (l *Lane) CallKind(isOnlyShard bool, now time.Time) (kind pace.Kind, skipsAt time.Time) {
 	if l.watch.phase == retryOldest {
 		return pace.Probe, time.Time{}
 	}
-	if l.backoff.Active() || l.InFlight() || isOnlyShard {
+	if l.backoff.Active() || l.InFlight() {
+		return pace.Delivery, time.Time{}
+	}
+	if isOnlyCaller := isOnlyShard && l.parked() == 0; isOnlyCaller {
 		return pace.Delivery, time.Time{}
 	}
 	if provenQuota := l.sender.Pacer.HasLowQuota(l.id.Stream) && l.classifier.Reopens(); provenQuota {

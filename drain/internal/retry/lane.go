@@ -48,11 +48,14 @@ type lane struct {
 
 	// size is the records in a call. It halves with each failure, which finds the bad ones, and doubles
 	// with each success.
-	size      int
-	failures  int // since a record of the lane was accepted
-	calls     int
-	lastCall  uint64 // the number of its permit
-	restUntil time.Time
+	size       int
+	failures   int // since a record of the lane was accepted
+	calls      int
+	lastCall   uint64 // the number of its permit
+	lastCallAt time.Time
+	// keepsFailing is set if a letter has failed since the last one was accepted. The records of the log do not count.
+	keepsFailing bool
+	restUntil    time.Time
 	// retryAfter is the part of that rest for which the endpoint has asked.
 	retryAfter time.Time
 	flaky      bool // the requests of the shard fail at random
@@ -137,6 +140,7 @@ func (l *lane) callStarted(permit *pace.Permit, keys []order.ID) {
 	}
 	l.calls++
 	l.lastCall = permit.Number
+	l.lastCallAt = permit.Started
 	l.backoff.Start(permit)
 }
 
@@ -155,12 +159,14 @@ func (l *lane) delivered(e *entry) (wasSuspect bool) {
 		l.mistakes++
 	}
 	l.queue.Delivered(e)
+	l.keepsFailing = false
 	return wasSuspect
 }
 
 // backOff makes the lane wait after a failure.
 func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spilled bool) {
 	l.failures++
+	l.keepsFailing = true
 	l.trouble = send.TroubleOf(f, blame.Endpoint)
 	if !l.stream.Rule.Keyed() {
 		l.rest(sender, f, v)

@@ -147,23 +147,34 @@ func (w *worker) sendNext(l *lane, now time.Time) (again time.Time, ok bool) {
 }
 
 // due returns up to n entries for the next call, or when to ask again.
-func (w *worker) due(l *lane, n int, now time.Time) ([]*entry, time.Time) {
+func (w *worker) due(l *lane, n int, now time.Time) (due []*entry, again time.Time) {
 	if l.stream.Rule.Keyed() {
-		return w.keyTurns.next(l, n, now)
+		due, again = w.keyTurns.next(l, n, now)
+	} else {
+		due, again = l.queue.Peek(n, now), now
 	}
-	due := l.queue.Peek(n, now)
-	if len(due) > 0 && due[0].Reason == schedule.Suspect && w.leavesQuotaToLog(l) {
-		return nil, now.Add(time.Second)
+	if len(due) > 0 && due[0].Reason == schedule.Suspect && w.leavesPermitToLog(l, now) {
+		return nil, now.Add(scarceGap)
 	}
-	return due, now
+	return due, again
 }
 
-// leavesQuotaToLog reports whether parked records have had their share of a quota that allows a call only every few
-// seconds. They will probably fail again, and taking turns with them would halve the rate of all other records.
-func (w *worker) leavesQuotaToLog(l *lane) bool {
+// Permits are scarce if fewer than logTurns calls start within scarceGap.
+const scarceGap = time.Second
+
+// leavesPermitToLog reports whether parked records have had their share of scarce permits, while a shard waits for one.
+// They will probably fail again, so a new record must not wait a whole turn for them, even if they have asked first.
+// They cannot starve, because they yield only until logTurns other calls have started.
+func (w *worker) leavesPermitToLog(l *lane, now time.Time) bool {
 	pacer := w.sender.Pacer
 	hadTurnLately := pacer.Started()-l.lastCall < logTurns
-	return hadTurnLately && pacer.HasLowQuota(l.Stream) && pacer.IsContended(w.keyTurns.waker, l.Stream)
+	if !hadTurnLately || !pacer.IsContended(w.keyTurns.waker, l.Stream) {
+		return false
+	}
+	// A rate limit, or the pauses of a streak of refusals, can space the calls as a low quota does.
+	failsInScarceCalls := l.keepsFailing && now.Sub(l.lastCallAt) >= scarceGap
+	sharesLowQuota := !l.stream.Rule.Keyed() && pacer.HasLowQuota(l.Stream)
+	return failsInScarceCalls || sharesLowQuota
 }
 
 // expire gives up the letters that are backlog and too old, and reports whether there were any.
