@@ -65,6 +65,7 @@ func deliverTo(t *testing.T, e *farEndpoint, capacity int, backlog []string, opt
 }
 
 func TestRequestsInFlightFollowTheEndpoint(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	const ms = time.Millisecond
@@ -96,6 +97,7 @@ func TestRequestsInFlightFollowTheEndpoint(t *testing.T) {
 }
 
 func TestLargeBatchesInFlightStayWithinTheMemoryBound(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	const size = 1 << 20

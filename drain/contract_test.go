@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -94,6 +95,7 @@ func byFirstWord(r *record.Record) sinks.Stream {
 
 // The backlog of the refused stream is far more than the window holds.
 func TestARefusedStreamDoesNotHoldUpTheOthers(t *testing.T) {
+	testtier.Measurement(t)
 	later := fails(sinks.Retry, 429)
 	later.RetryAfter = 30 * time.Second
 	for _, o := range []sinks.Outcome{later, fails(sinks.Hold, 404), fails(sinks.Retry, 502)} {

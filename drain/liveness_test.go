@@ -24,6 +24,7 @@ import (
 
 // There is no retry limit: delivery resumes soon after an outage of many hours.
 func TestDeliveryResumesAfterALongOutage(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	for _, o := range []sinks.Outcome{fails(sinks.Retry, 0), fails(sinks.Retry, 503), fails(sinks.Hold, 401)} {

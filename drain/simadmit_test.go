@@ -14,6 +14,7 @@ import (
 // Busy keys fill the window, so the quiet keys after them are admitted ahead. Each of those counts as a batch, and
 // leaves a hole.
 func TestAnyNumberOfQuietKeysBehindBusyOnesIsDelivered(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	counts := []int{2 * threshold.Holes.Default()}

@@ -108,6 +108,7 @@ func requestsInOutage(t *testing.T, answer simAnswer, onArrival bool) (requests 
 }
 
 func TestTryingOnArrivalCostsAFailingApplicationLittle(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	without := requestsInOutage(t, sim500, false)
 	with := requestsInOutage(t, sim500, true)
@@ -118,6 +119,7 @@ func TestTryingOnArrivalCostsAFailingApplicationLittle(t *testing.T) {
 }
 
 func TestTryingOnArrivalChangesNothingInAnOutage(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for _, answer := range []simAnswer{simRefused, simReset, simHang, sim429, answers(sinks.Retry, 502), sim503, sim504} {
 		without := requestsInOutage(t, answer, false)

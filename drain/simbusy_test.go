@@ -49,6 +49,7 @@ func (s *sim) spilled() int64 { return s.dead.Stats().Of(deadletter.Spilled).Let
 
 // Each import is larger than the window. With large records, the window has only one or two of each tenant.
 func TestAnyNumberOfImportsDelaysNoOtherKey(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	for i, tc := range []struct{ tenants, records, size, workers, concurrency int }{
@@ -80,6 +81,7 @@ func TestAnyNumberOfImportsDelaysNoOtherKey(t *testing.T) {
 }
 
 func TestAnEvenBacklogIsNotCopied(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 9))
@@ -110,6 +112,7 @@ func TestAnEvenBacklogIsNotCopied(t *testing.T) {
 
 // The slow tenants come after weir has learned the latency of the others, and each has more than it can send.
 func TestSlowTenantsDelayNoOtherKey(t *testing.T) {
+	testtier.Measurement(t)
 	t.Parallel()
 	for _, slow := range []int{8, 40, 400} {
 		for seed := range uint64(testtier.Size(1, 3)) {

@@ -172,6 +172,7 @@ func (s *sim) restartCleanly() {
 
 // TestSimulationOfNoisyKeys draws skewed keys that are busy, over their quota, hanging or failing, among quiet ones.
 func TestSimulationOfNoisyKeys(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	for n := range uint64(max(*histories, testtier.Size(5, 25))) {
@@ -228,6 +229,7 @@ func runNoisyKeys(t *testing.T, seed uint64) {
 }
 
 func TestAnImportDelaysNoOtherKey(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for name, tc := range map[string]struct {
 		simConfig
@@ -299,6 +301,7 @@ func TestAKeysQuotaDelaysNoOtherKeyOfItsBatches(t *testing.T) {
 
 // Keys must not each discover a quota that they share.
 func TestKeysShareTheQuotaOfTheirSink(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for _, keys := range []int{1, 5, 30, 5000} {
 		for _, rate := range []float64{1, 20} {

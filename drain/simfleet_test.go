@@ -132,6 +132,7 @@ func (f *simFleet) withLessCapacity() simResult {
 
 // Any two of size, incident, server and format meet in some row. Package pace has the longer histories.
 func TestAFleetSparesTheOtherUsers(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	servers := []struct {

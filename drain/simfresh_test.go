@@ -100,6 +100,7 @@ func (s *sim) wantAllOnce() {
 }
 
 func TestNewRecordsGoBeforeTheBacklog(t *testing.T) {
+	testtier.Measurement(t)
 	for name, bottleneck := range bottlenecks() {
 		t.Run(name, func(t *testing.T) {
 			deterministically(t, func(t *testing.T) {
@@ -128,6 +129,7 @@ func TestNewRecordsGoBeforeTheBacklog(t *testing.T) {
 }
 
 func TestTheBacklogAdvancesBesideTooManyNewRecords(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for name, bottleneck := range bottlenecks() {
 		t.Run(name, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 // The limit counts the records in the log. The outage fills three fifths of it.
 func TestFreshFirstStaysWithinALimitThatSufficesWithoutIt(t *testing.T) {
+	testtier.Measurement(t)
 	for _, percent := range []int{30, 70, 90} {
 		t.Run(fmt.Sprint(percent, "% of the capacity"), func(t *testing.T) {
 			deterministically(t, func(t *testing.T) {
@@ -96,6 +97,7 @@ func (h *hubSim) catchUp(length time.Duration, backlogFrom time.Time) (fresh []i
 }
 
 func TestAHubSendsTheNewRecordsOfAReturningEdgeFirst(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for name, bottleneck := range bottlenecks() {
 		t.Run(name, func(t *testing.T) {

@@ -225,6 +225,7 @@ func TestKeysAreDeliveredInParallel(t *testing.T) {
 
 // The records of key 1 are more than the window holds, and no other record is among them.
 func TestAStuckKeyHoldsBackOnlyItself(t *testing.T) {
+	testtier.Measurement(t)
 	const waiting = 600
 	large := strings.Repeat("x", 64<<10)
 	for i, a := range []*simAnswer{&sim500, &sim404, &sim429, &sim400} {

@@ -112,6 +112,7 @@ func forEachPaceCase(t *testing.T, run func(*testing.T, paceCase, *sim) simResul
 
 // Each case runs for three minutes from a cold start, with default settings.
 func TestABacklogUsesTheCapacity(t *testing.T) {
+	testtier.Measurement(t)
 	const seconds = 180
 	forEachPaceCase(t, func(t *testing.T, c paceCase, s *sim) simResult {
 		began := time.Now()
@@ -153,6 +154,7 @@ func (s *sim) meanLatency() (mean time.Duration) {
 
 // Records arrive at a third of the capacity for two minutes.
 func TestDeliveryKeepsUp(t *testing.T) {
+	testtier.Measurement(t)
 	forEachPaceCase(t, func(t *testing.T, c paceCase, s *sim) simResult {
 		const seconds = 120
 		began := time.Now()

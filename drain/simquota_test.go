@@ -207,6 +207,7 @@ func (c quotaCase) checkPromise(t *testing.T, seed uint64) simResult {
 }
 
 func TestQuotas(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	for i, c := range quotaCases() {

@@ -37,6 +37,7 @@ func evenly(least, most time.Duration, values uint64) func(int) time.Duration {
 
 // One record arrives each second, and the handler has no limit.
 func TestASlowHandlerGetsTheConcurrencyToKeepUp(t *testing.T) {
+	testtier.Measurement(t)
 	t.Parallel()
 	for _, tc := range []struct{ least, most, timeout time.Duration }{
 		{8, 12, 30}, {5, 25, 30}, {17, 17, 30}, {20, 20, 30}, {27, 29, 30}, {4, 4, 5}, {40, 40, 300}, {65, 65, 300},
@@ -59,6 +60,7 @@ func TestASlowHandlerGetsTheConcurrencyToKeepUp(t *testing.T) {
 
 // Only a timeout can show that a slow handler has no further worker, and each one is a duplicate.
 func TestASlowHandlerWithFewWorkersRarelyTimesOut(t *testing.T) {
+	testtier.Measurement(t)
 	t.Parallel()
 	for _, workers := range []int{2, 4, 6, 16} {
 		t.Run(fmt.Sprint("workers=", workers), func(t *testing.T) {
@@ -81,6 +83,7 @@ func TestASlowHandlerWithFewWorkersRarelyTimesOut(t *testing.T) {
 
 // The sender cannot tell the slowdown from the queue of others until the next joint cut.
 func TestALoneBacklogRegainsTheCapacityOfASlowerEndpoint(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	for _, work := range []time.Duration{150 * ms, 500 * ms, time.Second} {
@@ -109,6 +112,7 @@ func TestALoneBacklogRegainsTheCapacityOfASlowerEndpoint(t *testing.T) {
 
 // A lucky run of quick requests must not become a baseline that the others never meet.
 func TestAMixOfQuickAndSlowRequestsIsNoQueue(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	t.Parallel()
 	for _, most := range []int{16, 100} {

@@ -28,6 +28,7 @@ func TestAFullDiskStopsNoSpilledRecord(t *testing.T) {
 
 // The disk is full before a spill, between its groups, or between two spills.
 func TestRecordsThatDoNotFitOnTheDiskAreSentFromTheLog(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for _, free := range []int64{0, 4 << 20, 8 << 20, 8<<20 + 400<<10, 13 << 20} {
 		deterministically(t, func(t *testing.T) {
@@ -57,6 +58,7 @@ func TestAFullDiskStopsNoKeyWhoseLettersAreStillInTheLog(t *testing.T) {
 }
 
 func TestASpillKeepsToTheRoomThatItIsGiven(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	deterministically(t, func(t *testing.T) {
 		const room = 12 << 20

@@ -187,6 +187,7 @@ func runSpills(t *testing.T, seed uint64) {
 }
 
 func TestAnOutageParksNoSpilledRecord(t *testing.T) {
+	testtier.Measurement(t)
 	for _, outage := range []*simAnswer{&sim500, &simLater} {
 		deterministically(t, func(t *testing.T) {
 			s, _ := startSpilled(t, simConfig{})

@@ -57,6 +57,7 @@ func tracedHistories() (all []tracedHistory) {
 
 // TestTraces compares every request, its virtual time, and the statistics after every wait with the recorded ones.
 func TestTraces(t *testing.T) {
+	testtier.Measurement(t)
 	t.Parallel()
 	text, err := os.ReadFile(tracesFile)
 	if err != nil {

@@ -108,6 +108,7 @@ func TestAHangingRecordIsNotOvertakenInStrictOrder(t *testing.T) {
 
 // Records that are refused for a while and then accepted make the endpoint look as if it failed at random.
 func TestARefusedRecordIsNotResentInAStorm(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for _, answer := range []*simAnswer{&sim400, &sim404, &sim500} {
 		for _, concurrency := range []int{1, 16} {
@@ -163,6 +164,7 @@ func (s *tenants) earlyRetries(key int, window time.Duration) (early int) {
 }
 
 func TestARetryAfterPausesOnlyItsKey(t *testing.T) {
+	testtier.Measurement(t)
 	testtier.Extended(t)
 	for name, tc := range map[string]struct {
 		concurrency, keys, records int

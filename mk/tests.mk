@@ -15,27 +15,6 @@ RACY := ./wab ./spool ./ingest ./drain/... ./sources/... ./sinks/filesink ./sink
 # CI takes the path of a record, without the optional sinks: compiling their libraries again would take minutes.
 RACY_CORE := -tags $(NO_SINKS) ./drain/... ./wab ./ingest ./clients/go ./sinks/filesink ./sinks/internal/flow \
 	./weida/broker ./cmd/weir/internal/daemon
-# These measure rates, delays and memory over many records, which takes minutes under the race detector.
-# CI runs them in test-drain, and test-race has them too.
-DRAIN_MEASUREMENTS := ABacklogUsesTheCapacity|DeliveryKeepsUp|Quotas|DeliveryResumesAfterALongOutage
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|AnImportDelaysNoOtherKey|SimulationOfNoisyKeys
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|TheBacklogAdvancesBesideTooManyNewRecords
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|LargeBatchesInFlightStayWithinTheMemoryBound
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|AnyNumberOfImportsDelaysNoOtherKey|AnEvenBacklogIsNotCopied
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|RecordsThatDoNotFitOnTheDiskAreSentFromTheLog
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|AHubSendsTheNewRecordsOfAReturningEdgeFirst|ARetryAfterPausesOnlyItsKey
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ASlowerEndpointDelaysFewRecords|ARealQueueIsNotOverloaded
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|SendersShareAQueue|AFleetSparesTheOtherUsers
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ALoneBacklogRegainsTheCapacityOfASlowerEndpoint
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|AMixOfQuickAndSlowRequestsIsNoQueue
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|AnyNumberOfQuietKeysBehindBusyOnesIsDelivered
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|RequestsInFlightFollowTheEndpoint|SlowTenantsDelayNoOtherKey
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ARefusedRecordIsNotResentInAStorm|AnOutageParksNoSpilledRecord
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ASpillKeepsToTheRoomThatItIsGiven|AStuckKeyHoldsBackOnlyItself
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|FreshFirstStaysWithinALimitThatSufficesWithoutIt|TryingOnArrival.*
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ASlowHandler.*|KeysShareTheQuotaOfTheirSink|Traces
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|NewRecordsGoBeforeTheBacklog|ALargeRequeueThatFailsAgain
-DRAIN_MEASUREMENTS := $(DRAIN_MEASUREMENTS)|ARefusedStreamDoesNotHoldUpTheOthers
 CLUSTER := ./weida/cluster/... ./cmd/weida/internal/...
 # On two threads, these packages' synctest timers have crashed the race detector (go.dev/issue/78156).
 # It finds races from the order of events, so it works on one.
@@ -108,8 +87,10 @@ test-race: ## run the quick tests of the concurrent packages under the race dete
 	@$(call report,race-one-thread) $(TEST) -json -race -short -cpu 1 $(ONE_THREAD)
 
 test-race-core: export CGO_ENABLED = 1
+# This leaves out the tests that are marked with testtier.Measurement.
+test-race-core: export SKIP_MEASUREMENTS = 1
 test-race-core: ## run the part of test-race that CI runs
-	@$(call report,race) $(TEST) -json -race -short -skip '^Test($(DRAIN_MEASUREMENTS))$$' $(RACY_CORE)
+	@$(call report,race) $(TEST) -json -race -short $(RACY_CORE)
 
 test-cluster: ## test the cluster code under the race detector (SHORT=1: without it)
 	@$(call report,cluster) $(TEST) -json $(if $(SHORT),,-race) -tags cluster $(CLUSTER)

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -41,6 +42,7 @@ func TestALargeRequeueKeepsItsOrderAcrossAnOutageAndARestart(t *testing.T) {
 
 // Every second letter fails again, which is far more than the schedule holds.
 func TestALargeRequeueThatFailsAgain(t *testing.T) {
+	testtier.Measurement(t)
 	for name, failure := range map[string]sinks.Outcome{
 		"named":     {Verdict: sinks.Reject, Status: 400, Isolated: true},
 		"rejected":  {Verdict: sinks.Reject, Status: 400},

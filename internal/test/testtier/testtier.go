@@ -7,6 +7,7 @@ package testtier
 
 import (
 	"flag"
+	"os"
 	"regexp"
 	"runtime/debug"
 	"slices"
@@ -37,6 +38,16 @@ func Extended(t testing.TB) {
 func Full(t testing.TB) {
 	t.Helper()
 	leaveOut(t, LeftToPrerelease)
+}
+
+// Measurement keeps a test out of make test-race-core, which sets SKIP_MEASUREMENTS. It marks a test that measures
+// rates, delays or memory over many records, which takes minutes under the race detector. Every other target treats the
+// test as if it had no such mark.
+func Measurement(t testing.TB) {
+	t.Helper()
+	if os.Getenv("SKIP_MEASUREMENTS") != "" {
+		leaveOut(t, "left to make test-race by SKIP_MEASUREMENTS")
+	}
 }
 
 // Smoke keeps a top-level test in make test although it runs one of our binaries.
