@@ -77,7 +77,7 @@ vulnerabilities: ## scan reachable code for known vulnerabilities
 		echo "the vulnerability database cannot be reached, so nothing was checked" >&2;; esac; exit $$status
 
 ##@ Packaging
-.PHONY: deb package-check test-guest prerelease
+.PHONY: deb package-check test-guest search prerelease
 
 deb: go-version ## build Debian packages for amd64 and arm64 into dist/
 	deploy/build.sh deb-amd64 deb-arm64
@@ -88,6 +88,9 @@ package-check: ## check that the release is reproducible, and that the package i
 test-guest: ## test the package in a virtual machine, from boot to shutdown (Debian, as root; ARGS="boot nfs" selects)
 	.ci/install guest
 	internal/test/guest/run.py --before $(lastword $(RELEASES)) $(ARGS)
+
+search: ## try new seeds of the simulations and the combined histories, which make prerelease then replays (Debian, as root)
+	.ci/prerelease search
 
 prerelease: ### run all that CI leaves out, before a version is finished (Debian, as root; STEPS=list shows the steps)
 	.ci/prerelease $(STEPS)
