@@ -3,6 +3,7 @@ package pace
 import (
 	"cmp"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math"
 	"math/rand/v2"
@@ -43,13 +44,17 @@ const (
 )
 
 func scoreRows() []scoreRow {
-	return slices.Concat(evenFleetRows(), mixedRows(), mixedFleetRows(), variedRows(), flowRows(), sweepRows())
+	return slices.Concat(
+		evenFleetRows(), jobFleetRows(), mixedRows(), mixedFleetRows(), variedRows(), flowRows(), sweepRows(),
+	)
 }
 
 func fleetRow(group, name string, f fleet) scoreRow {
 	f.senders = cmp.Or(f.senders, 1)
 	f.skew = cmp.Or(f.skew, 50*ms)
-	return scoreRow{group, name, f.score}
+	// A seed also sets the time of the joint cuts. If all rows had the same seeds, their luck would not average out.
+	offset := uint64(crc32.ChecksumIEEE([]byte(group+name))) << 32
+	return scoreRow{group, name, func(firstSeed uint64) score { return f.score(offset + firstSeed) }}
 }
 
 // score returns the medians of some seeds.
@@ -88,6 +93,18 @@ func evenFleetRows() (rows []scoreRow) {
 			row.senders = senders
 			row.slowerBy = min(4, 40/senders)
 			rows = append(rows, fleetRow(row.group, fmt.Sprintf("%s, %d senders", row.name, senders), row.fleet))
+		}
+	}
+	return rows
+}
+
+// jobFleetRows has senders with even requests whose jobs begin together, and often end between two joint cuts.
+func jobFleetRows() (rows []scoreRow) {
+	for _, senders := range []int{3, 10, 20} {
+		for _, every := range []time.Duration{time.Minute, 5 * time.Minute} {
+			f := fleet{senders: senders, input: 0.05, every: every, length: 30 * time.Minute}
+			f.burst = int(0.6 * fleetCapacity * every.Seconds())
+			rows = append(rows, fleetRow("fleet of jobs", fmt.Sprintf("every %v, %d senders", every, senders), f))
 		}
 	}
 	return rows
