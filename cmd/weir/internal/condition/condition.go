@@ -142,6 +142,9 @@ type Sink struct {
 	Losses account.Losses
 	Progress
 	RequestSettings
+	// SecondsPerRecord is the time of a request that each delivered record has lately cost, or 0 if it is unknown.
+	SecondsPerRecord float64
+
 	RateLimits []string // the settings that limit the rate of delivery
 	FreshFirst bool
 	Hold       string // why the sink may not deliver yet, and how to proceed

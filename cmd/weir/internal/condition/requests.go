@@ -2,6 +2,7 @@ package condition
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/units"
@@ -43,11 +44,32 @@ func (s sinkJudge) concurrencyHint() string {
 		return ""
 	case r.Limit < r.Maximum:
 		return fmt.Sprintf(". Adaptive concurrency allows %s, to keep the latency low. If the endpoint has idle workers "+
-			"and no other senders, raise %s", inFlight, s.FloorSetting)
+			"and no other senders, raise %s%s", inFlight, s.FloorSetting, s.floorThatKeepsUp())
 	case s.MaximumSetting != "":
 		return fmt.Sprintf(". The maximum is %s. If the endpoint can take more, raise %s", inFlight, s.MaximumSetting)
 	}
 	return ""
+}
+
+// floorThatKeepsUp returns the words that follow "raise SETTING". It returns "" if the value is unknown, or if the present
+// concurrency already suffices, as it often does after an outage.
+func (s sinkJudge) floorThatKeepsUp() string {
+	r := s.state.Requests
+	backlog := float64(s.state.Balance.Waiting)
+	// The waiting records have arrived since the oldest one, which gives the rate of the input, also for a burst.
+	inputRate := backlog / s.age().Seconds()
+	// A floor stays after the backlog has gone, so a long backlog gets more time instead of a very high floor.
+	catchUp := max(time.Minute, s.age()/10)
+	neededRate := inputRate + backlog/catchUp.Seconds()
+	needed := int(math.Ceil(neededRate * s.SecondsPerRecord))
+	switch {
+	case needed <= r.Limit:
+		return ""
+	case needed > r.Maximum:
+		return fmt.Sprintf(" to the maximum of %d. To keep up and deliver the backlog in %s, weir would need about %d",
+			r.Maximum, units.RoundTime(catchUp), needed)
+	}
+	return fmt.Sprintf(" to %d. That would keep up, and deliver the backlog in about %s", needed, units.RoundTime(catchUp))
 }
 
 // waitHint describes a pause that the endpoint has asked for, or returns "".

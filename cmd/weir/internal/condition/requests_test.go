@@ -32,3 +32,30 @@ func TestASinkThatIsBehindNamesOnlyTheSettingThatWouldHelp(t *testing.T) {
 		}
 	}
 }
+
+func TestASinkThatThePaceDelaysIsGivenTheFloorThatKeepsUp(t *testing.T) {
+	const keepsUp = ". That would keep up, and deliver the backlog in about "
+	for name, tc := range map[string]struct {
+		waiting          int64
+		age              time.Duration
+		secondsPerRecord float64
+		want             string
+	}{
+		"a job":            {600, time.Minute, 0.5, "FLOOR to 10" + keepsUp + "1 min"},
+		"batches":          {614_400, time.Minute, 0.5 / 1024, "FLOOR to 10" + keepsUp + "1 min"},
+		"an hour":          {36_000, time.Hour, 0.5, "FLOOR to 55" + keepsUp + "6 min"},
+		"over the maximum": {6000, time.Minute, 0.5, "in 1 min, weir would need about 100"},
+		"enough already":   {120, time.Minute, 0.5, "raise FLOOR"},
+		"an unknown cost":  {600, time.Minute, 0, "raise FLOOR"},
+	} {
+		s := newScene()
+		s.wait(tc.age)
+		s.sink.Balance.Waiting = tc.waiting
+		s.sink.Requests = admin.Requests{Limit: 2, Maximum: 64, AtLimit: true}
+		s.known.FloorSetting = "FLOOR"
+		s.known.SecondsPerRecord = tc.secondsPerRecord
+		if text := s.textOf("behind"); !strings.HasSuffix(text, tc.want) {
+			t.Errorf("%s: got %q, want it to end in %q", name, text, tc.want)
+		}
+	}
+}

@@ -41,6 +41,28 @@ type waitingSample struct {
 	records         int64
 	spilled         int64 // their part that is spilled
 	lettersAccepted int64 // since the start
+
+	delivered   int64         // the records of the balance
+	requestTime time.Duration // of all requests since the start
+}
+
+// costSpan is long enough to cover both the quick and the slow runs of a mixed input.
+const costSpan = 2 * time.Minute
+
+// secondsPerRecord returns the time of a request that each delivered record has lately cost, or 0 if it is unknown.
+func (t *waitingTrend) secondsPerRecord(latest waitingSample) float64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	i := slices.IndexFunc(t.samples, func(s waitingSample) bool { return latest.at.Sub(s.at) <= costSpan })
+	if i < 0 {
+		return 0
+	}
+	delivered := latest.delivered - t.samples[i].delivered
+	if delivered <= 0 {
+		return 0
+	}
+	spent := latest.requestTime - t.samples[i].requestTime
+	return spent.Seconds() / float64(delivered)
 }
 
 // observe adds a sample. It returns the seconds until the backlog is gone if that shrinks, and otherwise 0.

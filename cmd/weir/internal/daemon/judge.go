@@ -50,7 +50,10 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, disk diskFacts, 
 			if state.Spill != nil {
 				sample.spilled = state.Spill.Records
 			}
+			sample.delivered = state.Balance.Delivered
+			sample.requestTime = v.Stats().Requests.Times.Sum
 			state.Balance.ClearSeconds = v.waiting.observe(sample)
+			sink.SecondsPerRecord = v.waiting.secondsPerRecord(sample)
 		}
 		if state.OldestAgeSeconds < (sink.Linger + shortestTrend).Seconds() { // those records are merely on their way
 			state.Balance.ClearSeconds = 0

@@ -100,3 +100,23 @@ func TestTheTimeToCatchUpIsThatOfTheBusyKey(t *testing.T) {
 		t.Errorf("caught up in %v s, want %d", got, 39_800/20)
 	}
 }
+
+func TestTheCostOfARecordIsThatOfTheLastTwoMinutes(t *testing.T) {
+	var trend waitingTrend
+	sample := waitingSample{at: time.Now(), records: 1000}
+	deliver := func(records int64, each time.Duration) float64 {
+		sample.at = sample.at.Add(time.Minute)
+		sample.delivered += records
+		sample.requestTime += time.Duration(records) * each
+		trend.observe(sample)
+		return trend.secondsPerRecord(sample)
+	}
+	if got := deliver(10, time.Minute); got != 0 {
+		t.Errorf("one sample gives a cost of %v s", got)
+	}
+	deliver(10, time.Minute)
+	deliver(50, time.Second)
+	if got := deliver(50, 5*time.Second); got != 3 {
+		t.Errorf("a quick and a slow run cost %v s for each record, want 3", got)
+	}
+}
