@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -76,4 +77,72 @@ func TestAWaitWithAReasonIsNoStall(t *testing.T) {
 			}
 		})
 	}
+}
+
+// stuckSink stops the loop of its drain until release is closed, because the loop asks for each record's stream.
+type stuckSink struct {
+	delayedSink
+	release chan struct{}
+}
+
+func (s stuckSink) Abilities() sinks.Abilities {
+	return sinks.Abilities{Stream: func(*record.Record) sinks.Stream {
+		<-s.release
+		return sinks.Stream{}
+	}}
+}
+
+func TestTheDrainOfEachSinkAndShardIsWatched(t *testing.T) {
+	names := []string{"first", "second", "third"}
+	for _, stuckName := range names {
+		for shard := range 2 {
+			synctest.Test(t, func(t *testing.T) {
+				want := stages.ID{Kind: stages.Drain, Name: stuckName, Shard: shard}
+				if got := stallsWithAStuckDrain(t, names, want); len(got) != 1 || got[0].ID != want {
+					t.Errorf("got the stalls %v, want only %v", got, want)
+				}
+			})
+		}
+	}
+}
+
+// stallsWithAStuckDrain returns what the watch has found a minute after that drain has stopped.
+func stallsWithAStuckDrain(t *testing.T, names []string, stuck stages.ID) (stalls []stages.Stall) {
+	healthy := delayedSink{outcome: sinks.Outcome{Verdict: sinks.Delivered}}
+	release := make(chan struct{})
+	open := func(d *Delivery) (sinks.Sink, drain.Options, error) {
+		if d.Name == stuck.Name {
+			return stuckSink{healthy, release}, drain.Options{}, nil
+		}
+		return healthy, drain.Options{}, nil
+	}
+	var all []Sink
+	for _, name := range names {
+		all = append(all, Sink{Name: name, Cursor: name, Open: open})
+	}
+	quiet := slog.New(slog.DiscardHandler)
+	e, err := Open(vfstest.NewDisk(), Options{
+		WAL: wab.Options{Shards: 2, SegmentBytes: wab.MinSegmentBytes}, Log: quiet, Unlimited: quiet,
+		Sinks: func(*wab.Log) ([]Sink, error) { return all, nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ticket, err := e.WAL.Shards()[stuck.Shard].Append(record.Durable, []byte("record"))
+	if err := errors.Join(err, ticket.Wait()); err != nil {
+		t.Fatal(err)
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	time.AfterFunc(time.Minute, func() {
+		stalls = e.Watch.Report(time.Now()).Stalls
+		close(release)
+		cancel()
+	})
+	err = e.Run(ctx)
+	<-e.Done()
+	if err := errors.Join(err, e.Close()); err != nil {
+		t.Error(err)
+	}
+	return stalls
 }

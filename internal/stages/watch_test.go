@@ -95,3 +95,37 @@ func TestASuspensionIsNoStall(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// Callers keep arriving at a disk that hangs, and none of them returns.
+func TestWorkThatOnlyBeginsIsNoProgress(t *testing.T) {
+	r := newRig()
+	var calls Counter
+	r.Add(ID{Kind: Disk}, calls.Work)
+	var changed []Stall
+	for range 1 + Disk.Limit()/beat.Interval {
+		calls.Begin()
+		changed = append(changed, r.run(beat.Interval)...)
+	}
+	if len(changed) != 1 || !changed[0].Lasts() {
+		t.Errorf("calls that pile up give %v, want one stall", changed)
+	}
+}
+
+func TestACounterShowsEachEndAndStepAsProgress(t *testing.T) {
+	var calls Counter
+	for i, step := range []struct {
+		do   func()
+		want Work
+	}{
+		{calls.Begin, Work{Waiting: true}},
+		{calls.Begin, Work{Waiting: true}},
+		{calls.Step, Work{Waiting: true, Finished: 1}},
+		{calls.End, Work{Waiting: true, Finished: 2}},
+		{calls.End, Work{Finished: 3}},
+	} {
+		step.do()
+		if got := calls.Work(); got != step.want {
+			t.Errorf("after step %d: got %+v, want %+v", i, got, step.want)
+		}
+	}
+}
