@@ -6,8 +6,6 @@ import (
 	"iter"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/engine/dropped"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -43,7 +41,7 @@ func (q *Queue) Drop(ctx context.Context, ids ...record.ID) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		dropped.Note(q.log, q.delivery.Account, q.storage.path, datadir.DefaultSink, letters)
+		q.delivery.NoteDropping(q.storage.path, letters)
 		_, err := q.delivery.Letters.Drop(context.WithoutCancel(ctx), ids...) // they are counted as dropped by now
 		return err
 	})

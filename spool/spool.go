@@ -140,7 +140,7 @@ func open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 		return nil, errors.Join(err, disk.close())
 	}
 	d.start()
-	w := &writer{shard: disk.engine.WAL.Writable()[0]}
+	w := &writer{shard: disk.engine.Writable()[0]}
 	return &Queue{
 		log: logs.log, storage: disk, delivery: d, writer: w, maxBytes: o.MaxBytes,
 		closed: make(chan struct{}), released: make(chan struct{}),
@@ -217,7 +217,7 @@ const shortestPoll, longestPoll = time.Millisecond, 50 * time.Millisecond
 // ctx ends first, the error wraps that of ctx, and says how many records wait and why.
 func (q *Queue) Wait(ctx context.Context) error {
 	for pause := shortestPoll; q.Stats().Waiting > 0; pause = min(2*pause, longestPoll) {
-		q.delivery.State().Drain.EndLinger()
+		q.delivery.EndLinger()
 		select {
 		case <-time.After(pause):
 		case <-q.closed:

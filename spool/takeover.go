@@ -6,9 +6,9 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -35,14 +35,14 @@ func refuseEncrypted(data vfs.FS) error {
 		"them, and then use a new directory", datadir.KeyName(keys.IDs()[0]))
 }
 
-func (disk *storage) refuseOtherSources(log *wab.Log) error {
+func (disk *storage) refuseOtherSources(e *engine.Engine) error {
 	var hasOthers bool
 	disk.plain, hasOthers = datadir.PayloadSources(disk.path)
 	if !hasOthers { // which spares most directories a read of their backlog
 		return nil
 	}
 	isOther := func(source record.Source) bool { return !disk.plain.Has(source) }
-	n, err := account.CountInLog(disk.data, log, isOther)
+	n, err := e.CountRecords(isOther)
 	if err != nil { // the drain deals with what cannot be read, and queueSink with what it finds there
 		disk.log.Warn("cannot check where the waiting records came from", "error", err)
 	}

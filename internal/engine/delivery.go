@@ -24,15 +24,17 @@ var ErrDrainLost = errors.New("delivery stopped")
 // drain stops cleanly, and the new one resumes from its cursor. It is safe for concurrent use.
 type Delivery struct {
 	Queue
-	Account *account.Account
-	Log     *slog.Logger
+	Log *slog.Logger
 
 	spec     Sink
+	account  *account.Account
 	outages  *observe.Outages
 	restarts chan restart
 	stopped  chan struct{} // closed when run returns
 
 	mayBeRenamed bool // see datadir.MayBeRenamed
+
+	listingDrops sync.Mutex // held during NoteDropping
 
 	mu     sync.Mutex // never held during I/O
 	state  State
@@ -43,15 +45,15 @@ type Delivery struct {
 
 // State has the parts of a Delivery that change.
 type State struct {
-	Drain       *drain.Drain
 	Sink        sinks.Sink
 	Order       *order.Plan
 	TryingSince time.Time // since Run or the last pause; a restart does not end an outage
 	// FoundSpilled has, by shard, the spilled records that were there at the start or came from another sink.
 	FoundSpilled []uint64
 
+	drain   *drain.Drain
 	options drain.Options
-	running context.Context // done once Drain is told to stop
+	running context.Context // done once the drain is told to stop
 	stop    context.CancelFunc
 }
 
@@ -67,8 +69,8 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 	d.restarts = make(chan restart)
 	d.stopped = make(chan struct{})
 	d.holds = map[string]string{}
-	left := d.Account.Undelivered()
-	for shard := range d.Account.Shards() {
+	left := d.account.Undelivered()
+	for shard := range d.account.Shards() {
 		d.state.FoundSpilled = append(d.state.FoundSpilled, uint64(left.Backlog(shard).Spilled))
 	}
 	sink, o, err := d.spec.Open(d)
@@ -81,24 +83,24 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 // replace makes a new drain, while none runs. It owns fresh, which is nil to keep the sink.
 func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
 	o.SourceSet = d.spec.Sources
-	o.Observer = observe.Drain(d.Log, d.outages, d.Account)
+	o.Observer = observe.Drain(d.Log, d.outages, d.account)
 	hidden.Set(&o, d.spec.Host)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if fresh != nil {
 		d.state.Sink = fresh
 	}
-	next, err := drain.New(d.Account.Shards(), d.state.Sink, d.Letters, o)
+	next, err := drain.New(d.account.Shards(), d.state.Sink, d.Letters, o)
 	if err != nil {
 		return err
 	}
 	if d.isPausedLocked() {
 		next.Pause()
 	}
-	if d.state.Drain != nil {
-		d.before = total(d.before, d.state.Drain.Stats())
+	if d.state.drain != nil {
+		d.before = total(d.before, d.state.drain.Stats())
 	}
-	d.state.Drain = next
+	d.state.drain = next
 	d.state.options = o
 	d.state.running, d.state.stop = context.WithCancel(context.Background())
 	d.state.Order = order.NewPlan(sinks.AbilitiesOf(d.state.Sink), order.Settings{
@@ -114,7 +116,7 @@ func (d *Delivery) run(ctx context.Context) error {
 	for {
 		current := d.State()
 		ended := make(chan error, 1)
-		go func() { ended <- current.Drain.Run(current.running) }()
+		go func() { ended <- current.drain.Run(current.running) }()
 		select {
 		case err := <-ended:
 			return errors.Join(ErrDrainLost, err)
@@ -173,7 +175,7 @@ func (d *Delivery) Discard(ctx context.Context, cause tally.Kind, keepBytes int6
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(current.running, cancel)()
-	return d.Account.Discard(cause, func() (uint64, error) { return current.Drain.Discard(ctx, keepBytes) })
+	return d.account.Discard(cause, func() (uint64, error) { return current.drain.Discard(ctx, keepBytes) })
 }
 
 // Pause pauses or resumes the drain. A held drain does not resume.
@@ -190,9 +192,9 @@ func (d *Delivery) changePause(change func()) {
 	switch isPaused := d.isPausedLocked(); {
 	case isPaused == wasPaused:
 	case isPaused:
-		d.state.Drain.Pause()
+		d.state.drain.Pause()
 	default:
 		d.state.TryingSince = time.Now()
-		d.state.Drain.Resume()
+		d.state.drain.Resume()
 	}
 }

@@ -114,7 +114,7 @@ func (e *Engine) whyUnread(d *Delivery) string {
 		"which %s. After wab.read_timeout, weir goes on with later records"
 	for _, name := range slices.Sorted(maps.Keys(e.unread.locked)) {
 		isRemoved := e.deliveryOf(name) == nil
-		mayBeForIt := name == d.Name || isRemoved || d.Account.AwaitsBackfill()
+		mayBeForIt := name == d.Name || isRemoved || d.account.AwaitsBackfill()
 		mayHideEarlier := e.unread.locked[name].mayHideWaiting || account.DeadBlocksKey(d.State().options)
 		if mayBeForIt && mayHideEarlier {
 			return fmt.Sprintf(format, name, "need a missing encryption key. Restore the key")
@@ -129,7 +129,7 @@ func (e *Engine) whyUnread(d *Delivery) string {
 
 // backfill gives d the earlier records of the sources that it has gained. It returns why d must wait, or "".
 func (e *Engine) backfill(ctx context.Context, d *Delivery) string {
-	if d.spec.Held || !d.Account.AwaitsBackfill() {
+	if d.spec.Held || !d.account.AwaitsBackfill() {
 		return ""
 	}
 	origins, isComplete := e.originsFor(d)
@@ -144,7 +144,7 @@ func (e *Engine) backfill(ctx context.Context, d *Delivery) string {
 			"parked, which cannot be copied: %v. weir retries every second. Free some space, or check the disk", err)
 	}
 	if d.mayBeRenamed { // after a crash, it would look like an added sink that still lacks its copies
-		_ = d.Account.Store() // the WAL reports the failure
+		_ = d.account.Store() // the WAL reports the failure
 	}
 	return ""
 }

@@ -33,7 +33,7 @@ func (e *Engine) maintain(ctx context.Context) {
 		}
 	}
 	for _, from := range e.Removed() {
-		forward(from)
+		forward(from.Queue)
 	}
 	e.retryUnread(ctx, forward)
 	wg.Wait()
@@ -63,11 +63,11 @@ func (e *Engine) reportLoss(q Queue, records int64) {
 		"sink", q.Name, "records", records)
 	for _, d := range e.Deliveries {
 		if d.Name == q.Name {
-			_ = d.Account.StoreLostLetters() // the WAL reports the failure
+			_ = d.account.StoreLostLetters() // the WAL reports the failure
 			return
 		}
 	}
-	first := e.Deliveries[0].Account // a removed sink has no account
+	first := e.Deliveries[0].account // a removed sink has no account
 	first.Count(tally.OfFormerSinks, uint64(records))
 	_ = first.Store() // likewise
 }
@@ -76,7 +76,7 @@ func (e *Engine) reportLoss(q Queue, records int64) {
 func (d *Delivery) scanBacklog(ctx context.Context) {
 	for ctx.Err() == nil {
 		begun := time.Now()
-		if err := d.Account.ScanBacklog(ctx); err != nil {
+		if err := d.account.ScanBacklog(ctx); err != nil {
 			d.Log.Debug("cannot count the backlog; retrying", "error", err)
 		}
 		beat.Sleep(ctx, beat.Delay(readShare*time.Since(begun)))
@@ -89,7 +89,7 @@ func (e *Engine) watchQuarantine(ctx context.Context) {
 	var recipients []account.Recipient
 	for _, d := range e.Deliveries {
 		isKeyed := func() bool { return d.State().Order.Keyed() }
-		recipients = append(recipients, account.Recipient{Account: d.Account, Keyed: isKeyed, Log: d.Log})
+		recipients = append(recipients, account.Recipient{Account: d.account, Keyed: isKeyed, Log: d.Log})
 	}
 	for seen := uint64(0); ctx.Err() == nil; {
 		begun := time.Now()
@@ -133,7 +133,7 @@ func (e *Engine) reread(q Queue) (err error) {
 	defer e.migrating.Unlock()
 	read := func() { err = q.Letters.Reread(context.Background()) }
 	if d := e.deliveryOf(q.Name); d != nil {
-		d.Account.Unlock(read)
+		d.account.Unlock(read)
 	} else {
 		read()
 	}

@@ -29,7 +29,7 @@ func (e *Engine) successors() (all []*account.Successor) {
 }
 
 func (d *Delivery) successor() *account.Successor {
-	successor := d.Account.Successor(d.State().options)
+	successor := d.account.Successor(d.State().options)
 	successor.GotSpilled = d.noteFound
 	return successor
 }
@@ -87,7 +87,7 @@ func (e *Engine) openRemovedQueue(name string) (Queue, error) {
 		return from, err
 	}
 	e.mu.Lock()
-	e.removed = append(e.removed, from)
+	e.removed = append(e.removed, RemovedQueue{from})
 	e.mu.Unlock()
 	queue := account.OfRemoved(from.Letters).Queue()
 	if queue.Records == 0 || e.isHeld {

@@ -65,7 +65,7 @@ func TestALetterLeavesItsStoreOnlyOnceAnotherHasIt(t *testing.T) {
 				}
 				from := storeWith(t, vfstest.NewDisk(), parked)
 				e := engineWith(t, successor, drain.Options{})
-				defer e.WAL.Close()
+				defer e.wal.Close()
 				err = e.migrateRemoved(context.Background(), Queue{Letters: from})
 				left, arrived := from.Stats().Letters == 0, successor.Stats().Requeued == 1
 				if left != (err == nil) || left && !arrived {
@@ -92,14 +92,14 @@ func TestSkippedRecordsLeaveTheQuarantineOnlyOnceASinkHasThem(t *testing.T) {
 	store := storeWith(t, faults)
 	defer store.Close()
 	e := engineWith(t, store, drain.Options{})
-	defer e.WAL.Close()
+	defer e.wal.Close()
 	codec, err := segment.NewCodec(false, key)
 	if err != nil {
 		t.Fatal(err)
 	}
 	faults.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: syscall.EIO})
 	for _, want := range []int64{0, 2} {
-		account.Reclaim(t.Context(), data, codec, e.opts.Log, []account.Recipient{{Account: e.Deliveries[0].Account}})
+		account.Reclaim(t.Context(), data, codec, e.opts.Log, []account.Recipient{{Account: e.Deliveries[0].account}})
 		if got := store.Stats().Requeued; got != want {
 			t.Errorf("%d records are requeued, want %d", got, want)
 		}
@@ -120,7 +120,7 @@ func TestALetterOfARemovedSinkIsHandedOverWheneverItIsRequeued(t *testing.T) {
 		defer removed.Close()
 		defer successor.Close()
 		e := engineWith(t, successor, drain.Options{})
-		defer e.WAL.Close()
+		defer e.wal.Close()
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go e.forward(ctx, Queue{Name: "old", Letters: removed})
@@ -165,8 +165,8 @@ func engineWith(t *testing.T, store *deadletter.Store, o drain.Options) *Engine 
 		t.Fatal(err)
 	}
 	d := &Delivery{Queue: Queue{Letters: store}, Log: quiet}
-	d.Account = account.Open(account.Options{
-		Data: e.data, Log: e.WAL, Damage: &e.damage, Letters: store, Cursors: []account.Cursor{e.WAL.Shards()[0]},
+	d.account = account.Open(account.Options{
+		Data: e.data, Log: e.wal, Damage: &e.damage, Letters: store, Cursors: []account.Cursor{e.wal.Shards()[0]},
 	})
 	d.spec.Open = func(*Delivery) (sinks.Sink, drain.Options, error) { return sinks.Func(nil), o, nil }
 	if err := d.open(quiet); err != nil {
@@ -183,9 +183,9 @@ func TestALossInTheQueueOfARemovedSinkIsReported(t *testing.T) {
 		dead.Payload = []byte("record")
 		disk := vfstest.NewDisk()
 		e := engineWith(t, storeWith(t, vfstest.NewDisk()), drain.Options{})
-		defer e.WAL.Close()
+		defer e.wal.Close()
 		e.opts.Unlimited = e.opts.Log
-		e.removed = []Queue{{Name: "gone", Letters: storeWith(t, disk, dead)}}
+		e.removed = []RemovedQueue{{Queue{Name: "gone", Letters: storeWith(t, disk, dead)}}}
 		for _, name := range disk.Names() {
 			if err := disk.Remove(name); err != nil {
 				t.Fatal(err)
@@ -194,7 +194,7 @@ func TestALossInTheQueueOfARemovedSinkIsReported(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		e.compactQueues(ctx)
-		if _, losses := e.Deliveries[0].Account.Balance(nil); losses.Records() != 1 {
+		if _, losses := e.Deliveries[0].account.Balance(nil); losses.Records() != 1 {
 			t.Errorf("the losses are %+v", losses)
 		}
 	})

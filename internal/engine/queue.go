@@ -23,8 +23,11 @@ type Queue struct {
 	Letters *deadletter.Store
 }
 
+// RemovedQueue is the DLQ of a sink that is gone.
+type RemovedQueue struct{ Queue }
+
 // Removed returns the DLQs of the sinks that are gone. Run adds those that Open could not read.
-func (e *Engine) Removed() []Queue {
+func (e *Engine) Removed() []RemovedQueue {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.removed)
@@ -41,8 +44,10 @@ func (e *Engine) deliveryOf(sink string) *Delivery {
 }
 
 // Queues returns the DLQs of all sinks, including the removed ones.
-func (e *Engine) Queues() []Queue {
-	all := e.Removed()
+func (e *Engine) Queues() (all []Queue) {
+	for _, q := range e.Removed() {
+		all = append(all, q.Queue)
+	}
 	for _, d := range e.Deliveries {
 		all = append(all, d.Queue)
 	}

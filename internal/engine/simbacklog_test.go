@@ -70,7 +70,7 @@ func TestASpillIntoARemovedDirectorySurvivesAPowerCut(t *testing.T) {
 		w.must(w.disk.SyncDir("."))
 		w.must(w.push(w.newEvents(0, slices.Repeat([]int{0}, 30)...)))
 		awaitSpill(w)
-		if w.engine.Deliveries[0].Account.Undelivered().Spill() == nil {
+		if w.engine.Deliveries[0].Undelivered().Spill() == nil {
 			w.t.Fatal("nothing is spilled")
 		}
 		w.cutPower(vfstest.KeepNone)

@@ -193,14 +193,14 @@ func TestTheDefaultLimitFollowsFreedSpace(t *testing.T) {
 		w.disk.SetFree(free)
 		running(w)
 		time.Sleep(time.Minute)
-		if limit := w.engine.WAL.MaxBytes(); limit > free {
+		if limit := w.engine.MaxBytes(); limit > free {
 			w.t.Errorf("the limit is %d", limit)
 		}
 		w.settle()
 		w.engine.SetLimits(free, -1)
 		w.disk.SetFree(2 * diskBytes)
 		time.Sleep(time.Minute)
-		if limit := w.engine.WAL.MaxBytes(); limit != free {
+		if limit := w.engine.MaxBytes(); limit != free {
 			w.t.Errorf("a configured limit has become %d", limit)
 		}
 	})
@@ -211,10 +211,10 @@ func TestTheDefaultLimitStaysAfterAStartWithRoom(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.disk.SetFree(1 << 30)
 		running(w)
-		first := w.engine.WAL.MaxBytes()
+		first := w.engine.MaxBytes()
 		w.disk.SetFree(2 << 30)
 		time.Sleep(time.Minute)
-		if limit := w.engine.WAL.MaxBytes(); limit != first {
+		if limit := w.engine.MaxBytes(); limit != first {
 			w.t.Errorf("the limit has gone from %d to %d", first, limit)
 		}
 	})

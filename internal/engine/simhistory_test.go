@@ -398,7 +398,7 @@ func (h *history) drop() {
 	}
 	h.tell("drop %d of %s", len(ids), d.Name)
 	h.period.hadLoss = true
-	d.Account.Leaving(tally.Dropped, places)
+	d.CountAsDropped(places)
 	_, err := d.Letters.Drop(context.Background(), ids...)
 	h.must(err)
 }

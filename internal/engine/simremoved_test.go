@@ -93,7 +93,7 @@ func replaceASinkWithLosses(t *testing.T, faults ...vfstest.Fault) {
 			w.inject(f)
 		}
 		w.must(w.start())
-		if _, losses := w.engine.Deliveries[0].Account.Balance(nil); losses.Records() != 2 {
+		if _, losses := w.engine.Deliveries[0].Balance(nil); losses.Records() != 2 {
 			w.t.Errorf("the losses are %+v", losses)
 		}
 	})

@@ -123,7 +123,7 @@ func (w *world) connect(p *endpoint) (sinks.Sink, drain.Options) {
 	return connection{w, p, w.disk}, o
 }
 
-func (w *world) sinks(*wab.Log) (all []engine.Sink, _ error) {
+func (w *world) sinks(*engine.Engine) (all []engine.Sink, _ error) {
 	for _, p := range w.endpoints {
 		s := engine.Sink{Name: p.name, Cursor: p.name, Sources: p.sources, Labels: []any{"sink", p.name}}
 		if len(w.endpoints) == 1 && p.name == datadir.DefaultSink {
@@ -246,7 +246,7 @@ func (w *world) push(events []*event) (failed error) {
 	tickets := make([]wab.Ticket, len(events))
 	errs := make([]error, len(events))
 	for i, e := range events {
-		shard := w.engine.WAL.Writable()[e.key/sourceCount%w.shards]
+		shard := w.engine.Writable()[e.key/sourceCount%w.shards]
 		tickets[i], errs[i] = shard.AppendFrom(e.source(), record.Durable, e.payload)
 	}
 	for i, e := range events {

@@ -21,14 +21,14 @@ func (e *Engine) SetLimits(maxBytes, minFreeBytes int64) {
 }
 
 func (e *Engine) applyLimitsLocked() {
-	_ = e.WAL.SetLimits(e.maxBytes, e.minFree.Load()) // fails only for a negative size
+	_ = e.wal.SetLimits(e.maxBytes, e.minFree.Load()) // fails only for a negative size
 	if e.opts.LimitsChanged != nil {
 		e.opts.LimitsChanged()
 	}
 }
 
 func (e *Engine) isNearlyFull() bool {
-	disk := budget.Disk{LogBytes: e.WAL.UsedBytes(), MinFreeBytes: e.minFreeBytes()}
+	disk := budget.Disk{LogBytes: e.wal.UsedBytes(), MinFreeBytes: e.minFreeBytes()}
 	disk.Free, disk.Total, _ = e.data.Space() // a failure counts as no space, so the limit is computed again
 	return disk.IsNearlyFull()
 }
@@ -47,7 +47,7 @@ func (e *Engine) followFreedSpace(ctx context.Context) {
 			continue
 		}
 		free, _, err := e.data.Space()
-		if available := free + e.WAL.UsedBytes(); err == nil && available > most {
+		if available := free + e.wal.UsedBytes(); err == nil && available > most {
 			most = available
 			e.limiting.Lock()
 			e.applyLimitsLocked()
@@ -60,16 +60,16 @@ func (e *Engine) limitCanRise() bool {
 	e.limiting.Lock()
 	defer e.limiting.Unlock()
 	isDefault := e.maxBytes == 0
-	return isDefault && e.WAL.MaxBytes() < budget.DefaultMaxBytes(math.MaxInt64)
+	return isDefault && e.wal.MaxBytes() < budget.DefaultMaxBytes(math.MaxInt64)
 }
 
 // RoomOnDisk returns how many more bytes of Blocked or Spilled records the file system has room for.
 func (e *Engine) RoomOnDisk(kind deadletter.Kind) int64 {
-	disk := budget.Disk{MaxBytes: e.WAL.MaxBytes(), LogBytes: e.WAL.UsedBytes()}
+	disk := budget.Disk{MaxBytes: e.wal.MaxBytes(), LogBytes: e.wal.UsedBytes()}
 	disk.MinFreeBytes = e.minFreeBytes()
-	largest := budget.MaxSegmentBytes(disk.MaxBytes, len(e.WAL.Writable()))
+	largest := budget.MaxSegmentBytes(disk.MaxBytes, len(e.wal.Writable()))
 	disk.SegmentBytes = min(cmp.Or(e.opts.WAL.SegmentBytes, wab.Defaults().SegmentBytes), largest)
-	disk.RetainedBytes, _ = e.WAL.Retained()
+	disk.RetainedBytes, _ = e.wal.Retained()
 	disk.Free, disk.Total, _ = e.data.Space() // both stay 0 if the file system does not report them
 	if kind == deadletter.Blocked {
 		return disk.ForBlocked()
@@ -78,7 +78,7 @@ func (e *Engine) RoomOnDisk(kind deadletter.Kind) int64 {
 	var spill budget.Spill
 	var inLog, withoutSpill int64 // of the sink that is furthest behind
 	for _, d := range e.Deliveries {
-		left := d.Account.Undelivered()
+		left := d.account.Undelivered()
 		ownInLog, _ := left.DiskBytes()
 		inLog = max(inLog, ownInLog)
 		withoutSpill = max(withoutSpill, left.LimitBytes())

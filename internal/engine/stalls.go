@@ -13,7 +13,7 @@ const dlqWorker = -1
 
 // watchStages adds the WAL and the deliveries to the watch.
 func (e *Engine) watchStages() {
-	for n, shard := range e.WAL.Shards() {
+	for n, shard := range e.wal.Shards() {
 		e.Watch.Add(stages.ID{Kind: stages.Commit, Shard: n}, func() stages.Work {
 			commit, _ := shard.Work()
 			return commit
@@ -33,7 +33,7 @@ func (e *Engine) watchStages() {
 
 // workOf follows a worker from one drain to the next.
 func (d *Delivery) workOf(worker int) func() stages.Work {
-	return func() stages.Work { return d.State().Drain.Work(worker) }
+	return func() stages.Work { return d.State().drain.Work(worker) }
 }
 
 // logStalls runs the watch. It does no I/O on the data directory, and needs no status, because either may hang.

@@ -53,14 +53,14 @@ func TestAWaitWithAReasonIsNoStall(t *testing.T) {
 			quiet := slog.New(slog.DiscardHandler)
 			e, err := Open(vfstest.NewDisk(), Options{
 				WAL: wab.Options{Shards: 2, SegmentBytes: wab.MinSegmentBytes}, Log: quiet, Unlimited: quiet,
-				Sinks: func(*wab.Log) ([]Sink, error) { return []Sink{sink}, nil },
+				Sinks: func(*Engine) ([]Sink, error) { return []Sink{sink}, nil },
 			})
 			if err != nil {
 				t.Fatal(err)
 			}
 			e.Deliveries[0].Pause(c.paused)
 			for i := 0; i < 40 && !c.idle; i++ {
-				ticket, err := e.WAL.Shards()[i%2].Append(record.Durable, []byte("record"))
+				ticket, err := e.wal.Shards()[i%2].Append(record.Durable, []byte("record"))
 				if err := errors.Join(err, ticket.Wait()); err != nil {
 					t.Fatal(err)
 				}
@@ -123,12 +123,12 @@ func stallsWithAStuckDrain(t *testing.T, names []string, stuck stages.ID) (stall
 	quiet := slog.New(slog.DiscardHandler)
 	e, err := Open(vfstest.NewDisk(), Options{
 		WAL: wab.Options{Shards: 2, SegmentBytes: wab.MinSegmentBytes}, Log: quiet, Unlimited: quiet,
-		Sinks: func(*wab.Log) ([]Sink, error) { return all, nil },
+		Sinks: func(*Engine) ([]Sink, error) { return all, nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ticket, err := e.WAL.Shards()[stuck.Shard].Append(record.Durable, []byte("record"))
+	ticket, err := e.wal.Shards()[stuck.Shard].Append(record.Durable, []byte("record"))
 	if err := errors.Join(err, ticket.Wait()); err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 func (d *Delivery) Stats() drain.Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return total(d.before, d.state.Drain.Stats())
+	return total(d.before, d.state.drain.Stats())
 }
 
 // noteFound takes the shard of each spilled record that has come from another sink.

@@ -36,7 +36,7 @@ func (e *Engine) VisitUndelivered(ctx context.Context, isWanted func(record.Sour
 		if d.spec.Held || d.Hold() != "" {
 			return fmt.Errorf("sink %s is held, and may get earlier records from another sink", d.Name)
 		}
-		if err := d.Account.VisitLog(ctx, visitWanted); err != nil {
+		if err := d.account.VisitLog(ctx, visitWanted); err != nil {
 			return fmt.Errorf("read the backlog of sink %s: %w", d.Name, err)
 		}
 	}
@@ -49,7 +49,7 @@ func (e *Engine) VisitUndelivered(ctx context.Context, isWanted func(record.Sour
 	}
 	// After a crash, a sink would get the records after its saved cursor again.
 	for _, d := range takers {
-		if err := d.Account.Store(); err != nil {
+		if err := d.account.Store(); err != nil {
 			return fmt.Errorf("save the cursor of sink %s: %w", d.Name, err)
 		}
 	}

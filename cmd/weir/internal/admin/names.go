@@ -13,6 +13,12 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
+// NamedProducers is the part of the engine that knows the producers' names.
+type NamedProducers interface {
+	Names() []wab.Name
+	Forget(writers ...wab.Writer) error
+}
+
 // Name is what weir has stored for a named producer.
 type Name struct {
 	Name        string    `json:"name"`
@@ -35,7 +41,7 @@ func (o Options) nameRoutes(mux *http.ServeMux) {
 // selectNames returns the names that fit the query's name and owner, sorted. An empty one fits all.
 func (o Options) selectNames(r *http.Request) (found []wab.Name) {
 	name, owner := r.URL.Query().Get("name"), r.URL.Query().Get("owner")
-	for _, n := range o.Log.Shards()[0].Names("") {
+	for _, n := range o.Log.Names() {
 		rest, begins := strings.CutPrefix(n.Name, name)
 		isItsPush := begins && pushSuffix.MatchString(rest)
 		nameFits := name == "" || n.Name == name || isItsPush

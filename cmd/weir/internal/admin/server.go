@@ -18,7 +18,6 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/format/opening"
-	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -60,7 +59,7 @@ type Options struct {
 	// Replays, if not nil, takes the reports of weir replay.
 	Replays *Replays
 	// Log has the names of the producers.
-	Log *wab.Log
+	Log NamedProducers
 }
 
 // LetterStore holds one sink's dead letters.

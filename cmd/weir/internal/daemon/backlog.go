@@ -40,11 +40,11 @@ func (l *limits) admit(bytes int64) bool {
 	defer l.measuring.Unlock()
 	cfg, allowance := l.settings.config(), int64(math.MaxInt64)
 	for i, s := range cfg.AllSinks() {
-		limit, v := s.BacklogLimit(l.storage.wab.MaxBytes()), l.sinks.deliveries[i]
+		limit, v := s.BacklogLimit(l.storage.engine.MaxBytes()), l.sinks.deliveries[i]
 		if limit == 0 {
 			continue
 		}
-		left := limit - v.Account.Undelivered().LimitBytes()
+		left := limit - v.Undelivered().LimitBytes()
 		if left <= 0 && s.WhenFull == config.SkipOldest {
 			signal(v.overLimit)
 			left = limit / skipShare
@@ -62,7 +62,7 @@ func (l *limits) admit(bytes int64) bool {
 // applyLimits gives the log and the dead-letter queues the size limits of a reloaded configuration.
 func (l *limits) applyLimits(cfg *config.Config) {
 	l.storage.engine.SetLimits(cfg.WAB.MaxBytes, minFreeBytes(cfg))
-	l.storage.wab.SetRetention(l.retainer.retention(cfg))
+	l.storage.engine.SetRetention(l.retainer.retention(cfg))
 	for _, v := range l.sinks.deliveries {
 		v.Letters.SetMaxBytes(cfg.Drain.DeadLetterBytes)
 	}
@@ -97,8 +97,8 @@ func (l *limits) skipOldest(ctx context.Context, i int) {
 		}
 		cfg := l.settings.config()
 		s := cfg.AllSinks()[i]
-		limit := s.BacklogLimit(l.storage.wab.MaxBytes())
-		if s.WhenFull != config.SkipOldest || v.Account.Undelivered().LimitBytes() < limit {
+		limit := s.BacklogLimit(l.storage.engine.MaxBytes())
+		if s.WhenFull != config.SkipOldest || v.Undelivered().LimitBytes() < limit {
 			continue
 		}
 		n, err := v.Discard(ctx, tally.OverLimit, limit-limit/skipShare)

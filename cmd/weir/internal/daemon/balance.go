@@ -1,30 +1,10 @@
 package daemon
 
 import (
-	"errors"
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/weir-agent/weir/internal/engine/dropped"
-	"github.com/weir-agent/weir/wab/record"
 )
-
-// dropping implements admin.LetterStore.Dropping.
-func (v *delivery) dropping(dataPath string, letters []record.Coordinate) error {
-	v.listingDrops.Lock()
-	defer v.listingDrops.Unlock()
-	dropped.Note(v.Log, v.Account, dataPath, v.Name, letters)
-	return nil
-}
-
-// storeCursors implements admin.Options.StoreCursors.
-func (set *sinkSet) storeCursors() (err error) {
-	for _, v := range set.deliveries {
-		err = errors.Join(err, v.Account.Store())
-	}
-	return err
-}
 
 // The trend of a backlog is taken over the last longestTrend, once there are samples for shortestTrend. It
 // spans several minutes, because a quota may let records through in one burst a minute.

@@ -194,7 +194,7 @@ func TestDeliverBeforeExitDoesNotWaitForTheLinger(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ticket, err := d.storage.wab.Shards()[0].Append(weir.Durable, []byte("record"))
+	ticket, err := d.storage.engine.Writable()[0].Append(weir.Durable, []byte("record"))
 	if err := errors.Join(err, ticket.Wait()); err != nil {
 		t.Fatal(err)
 	}

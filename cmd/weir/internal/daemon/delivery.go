@@ -19,8 +19,6 @@ type delivery struct {
 
 	queueFailure atomic.Pointer[queueFailure] // the last one, or nil
 
-	listingDrops sync.Mutex // held during dropped.Note
-
 	mu           sync.Mutex
 	skippedAt    time.Time // when records were last skipped at the limit; guarded by mu
 	firstFailure time.Time // see condition.Progress; guarded by mu

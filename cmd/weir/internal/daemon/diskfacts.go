@@ -41,8 +41,8 @@ func (rp *reporter) readDisk() (facts diskFacts) {
 	facts.quarantined = rp.storage.quarantined.get(data)
 	facts.spillRooms = map[string]spillRoom{}
 	for _, v := range rp.sinks.deliveries {
-		if state := v.State(); state.Order.Keyed() {
-			bytes, limit := state.Drain.SpillRoom()
+		if v.State().Order.Keyed() {
+			bytes, limit := v.SpillRoom()
 			facts.spillRooms[v.Name] = spillRoom{bytes, limit}
 		}
 	}

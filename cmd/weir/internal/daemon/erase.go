@@ -103,10 +103,10 @@ func (er *eraser) eraseLog(ctx context.Context, until time.Time, wait time.Durat
 	hurrying.Go(func() {
 		for beat.Sleep(ctx, eraseRetryInterval) {
 			er.sinks.endLinger()
-			_ = er.sinks.storeCursors() // the log reports the failure
+			_ = er.storage.engine.StoreCursors() // the log reports the failure
 		}
 	})
-	return er.storage.wab.Erase(ctx, until)
+	return er.storage.engine.Erase(ctx, until)
 }
 
 // awaitSpilled waits for the backlog that busy order keys have spilled, as eraseLog does for that in the log.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/completion"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
+	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/engine/account"
 )
 
@@ -34,14 +34,14 @@ func (sd *shutdown) deliverRest(deadline, exit time.Time) {
 		time.Until(deadline).Round(time.Second))
 	sd.outside.notifyState(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", time.Until(exit).Microseconds()))
 	for _, v := range sd.sinks.deliveries {
-		v.State().Drain.Flush()
+		v.Flush()
 	}
 	interval := min(exitRetryInterval, time.Until(deadline)/exitRetries)
 	var retryAt time.Time
 	for now := time.Now(); now.Before(deadline) && sd.hasWork(); now = time.Now() {
 		if !now.Before(retryAt) { // a hold or a backoff may be longer than the time that is left
 			for _, v := range sd.sinks.deliveries {
-				v.State().Drain.RetryNow()
+				v.RetryNow()
 			}
 			retryAt = now.Add(interval)
 		}
@@ -61,15 +61,13 @@ func (sd *shutdown) hasWork() bool {
 	if sd.inputs.sources.ReadsFiles() || !sd.storage.engine.HasReclaimed() {
 		return true
 	}
-	handsOver := func(store admin.LetterStore) bool {
-		return account.OfRemoved(store.Store).HasWork() && len(sd.sinks.holds) == 0
-	}
+	handsOver := func(q engine.RemovedQueue) bool { return q.Undelivered().HasWork() && len(sd.sinks.holds) == 0 }
 	return slices.ContainsFunc(sd.sinks.removed, handsOver) ||
 		slices.ContainsFunc(sd.sinks.deliveries, (*delivery).hasWork)
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
-func (v *delivery) hasWork() bool { return v.Account.Undelivered().HasWork() && !v.Stats().Paused }
+func (v *delivery) hasWork() bool { return v.Undelivered().HasWork() && !v.Stats().Paused }
 
 // remains counts what is not delivered.
 type remains struct {
@@ -84,9 +82,9 @@ func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
 // remaining leaves out the quarantine. It does no I/O, so it works on a disk that hangs.
 func (sd *shutdown) remaining() (r remains) {
 	r.UnreadBytes, r.UnreadablePaths = sd.inputs.sources.UnreadFiles()
-	largest := make([]int64, len(sd.storage.wab.Shards())) // of the sinks' backlogs, which have the same records
+	largest := make([]int64, len(sd.storage.engine.Cursors())) // of the sinks' backlogs, which have the same records
 	for _, v := range sd.sinks.deliveries {
-		left := v.Account.Undelivered()
+		left := v.Undelivered()
 		for shard := range largest {
 			largest[shard] = max(largest[shard], left.Backlog(shard).Records)
 		}
@@ -95,16 +93,16 @@ func (sd *shutdown) remaining() (r remains) {
 	for _, records := range largest {
 		r.Backlog += records
 	}
-	for _, store := range sd.sinks.removed {
-		r.AddQueue(account.OfRemoved(store.Store).Queue(), true)
+	for _, q := range sd.sinks.removed {
+		r.AddQueue(q.Undelivered().Queue(), true)
 	}
 	r.MissingKeys = len(sd.storage.codec.Missing())
 	bySink := map[string]account.Losses{}
 	for _, v := range sd.sinks.deliveries {
-		_, losses := v.Account.Balance(nil)
+		_, losses := v.Balance(nil)
 		bySink[v.Name] = losses
 		r.lost += losses.Records()
-		state := v.status(v.Account.Undelivered(), 0, false)
+		state := v.status(v.Undelivered(), 0, false)
 		r.ItemsDiscarded += state.ItemsDiscarded()
 	}
 	r.Losses = completion.Losses(condition.OfLosses(bySink))

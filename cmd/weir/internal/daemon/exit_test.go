@@ -86,7 +86,7 @@ func startExitRig(t *testing.T, status int, header http.Header, settings ...stri
 
 // pushUntilPause stores a record, and waits until the drain has begun a pause.
 func (r *exitRig) pushUntilPause() {
-	ticket, err := r.daemon.storage.wab.Shards()[0].Append(weir.Durable, []byte(`{"n":1}`))
+	ticket, err := r.daemon.storage.engine.Writable()[0].Append(weir.Durable, []byte(`{"n":1}`))
 	if err := errors.Join(err, ticket.Wait()); err != nil {
 		r.t.Fatal(err)
 	}
@@ -160,7 +160,7 @@ func TestDeliverBeforeExitReadsTailedFiles(t *testing.T) {
 
 func TestHostnameReplacesTheMachinesName(t *testing.T) {
 	r := startExitRig(t, http.StatusOK, nil, "hostname", "node-7", "sink.http.preset", "loki", "sink.http.format", "")
-	ticket, err := r.daemon.storage.wab.Shards()[0].Append(weir.Durable, []byte("line"))
+	ticket, err := r.daemon.storage.engine.Writable()[0].Append(weir.Durable, []byte("line"))
 	if err := errors.Join(err, ticket.Wait()); err != nil {
 		t.Fatal(err)
 	}

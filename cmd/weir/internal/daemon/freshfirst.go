@@ -15,8 +15,8 @@ func isNear(bytes, limit int64) bool { return bytes > limit/3*2 }
 
 // nearLimit implements drain.Options.NearLimit for v. It considers only the limits that refuse pushes.
 func (set *sinkSet) nearLimit(v *delivery) string {
-	cfg, log := set.settings.config(), set.storage.wab
-	left := v.Account.Undelivered()
+	cfg, log := set.settings.config(), set.storage.engine
+	left := v.Undelivered()
 	for i, s := range cfg.AllSinks() {
 		refuses := set.deliveries[i] == v && s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0
 		if refuses && isNear(left.LimitBytes(), s.MaxBacklogBytes) {

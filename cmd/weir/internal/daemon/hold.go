@@ -9,7 +9,6 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -19,7 +18,7 @@ import (
 
 // findHolds returns the reason for each held sink, by its name.
 func (set *sinkSet) findHolds(cfg *config.Config) map[string]string {
-	logHasRecords := func() bool { return account.LogHasRecords(set.storage.wab) }
+	logHasRecords := set.storage.engine.HasRecords
 	holds := map[string]string{}
 	for _, s := range cfg.AllSinks() {
 		if reason := inventory.Hold(set.storage.data, set.storage.codec, cfg, s, logHasRecords); reason != "" {

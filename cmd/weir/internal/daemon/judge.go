@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
@@ -44,9 +43,9 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, disk diskFacts, 
 			sink.BacklogGrowth = rp.trend.backlogGrowth(state, now)
 		}
 		sink.Progress = rp.progressOf(v, state, cfg.DrainOf(s).Linger, now)
-		state.Balance, sink.Losses = v.Account.Balance(disk.quarantined.skipped)
+		state.Balance, sink.Losses = v.Balance(disk.quarantined.skipped)
 		if !state.Balance.Estimated {
-			sample := waitingSample{at: now, records: state.Balance.Waiting, lettersAccepted: v.Account.LettersAccepted()}
+			sample := waitingSample{at: now, records: state.Balance.Waiting, lettersAccepted: v.LettersAccepted()}
 			if state.Spill != nil {
 				sample.spilled = state.Spill.Records
 			}
@@ -96,7 +95,7 @@ func (rp *reporter) watch(ctx context.Context) {
 	var st admin.Status
 	for beats := 0; beat.Sleep(ctx, beat.Delay(0)); beats++ {
 		// This would be most of an idle daemon's work. Each sample of the history still asks the disk.
-		isIdle := st.Level == admin.Good && st.BacklogRecords == 0 && !rp.storage.wab.LowSpace()
+		isIdle := st.Level == admin.Good && st.BacklogRecords == 0 && !rp.storage.engine.LowSpace()
 		switch {
 		case !isIdle:
 			st = rp.Status(true)
@@ -119,8 +118,5 @@ func (rp *reporter) acknowledge() (losses []admin.Condition, err error) {
 			rp.unlimited.Info("an operator acknowledged a loss", "condition", c.Name, "loss", c.Fact)
 		}
 	}
-	for _, v := range rp.sinks.deliveries {
-		err = errors.Join(err, v.Account.Acknowledge())
-	}
-	return losses, err
+	return losses, rp.storage.engine.Acknowledge()
 }

@@ -61,7 +61,7 @@ func (k *keyStore) useKeys(keys [][]byte) error {
 		return err
 	}
 	if old.Encrypts && old.IDs()[0] != next.IDs()[0] {
-		if err := k.storage.seal(); err != nil {
+		if err := k.storage.engine.Seal(); err != nil {
 			k.log.Warn("cannot seal the active segments; they need the old key until they are full", "error", err)
 		}
 	}

@@ -23,7 +23,7 @@ func TestANewKeySealsTheActiveSegment(t *testing.T) {
 		t.Fatal(err)
 	}
 	push := func() string {
-		ticket, err := d.storage.wab.Shards()[0].Append(record.Durable, []byte("record"))
+		ticket, err := d.storage.engine.Writable()[0].Append(record.Durable, []byte("record"))
 		if err := errors.Join(err, ticket.Wait()); err != nil {
 			t.Fatal(err)
 		}
@@ -40,7 +40,7 @@ func TestANewKeySealsTheActiveSegment(t *testing.T) {
 	if err := d.Run(stopped); err != nil {
 		t.Fatal(err)
 	}
-	if err := d.storage.seal(); !errors.Is(err, wab.ErrClosed) {
+	if err := d.storage.engine.Seal(); !errors.Is(err, wab.ErrClosed) {
 		t.Errorf("sealing a closed log: %v", err)
 	}
 }

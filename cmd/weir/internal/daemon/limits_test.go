@@ -33,7 +33,7 @@ func TestFreshFirstYieldsOnlyToABacklogLimitThatRefuses(t *testing.T) {
 		cfg.Sink.MaxBacklogBytes = 1 << 20
 		cfg.Sink.WhenFull = whenFull
 		d := idleDaemon(t, cfg)
-		ticket, err := d.storage.wab.Shards()[0].Append(record.Durable, make([]byte, 800<<10))
+		ticket, err := d.storage.engine.Writable()[0].Append(record.Durable, make([]byte, 800<<10))
 		if err := errors.Join(err, ticket.Wait()); err != nil {
 			t.Fatal(err)
 		}

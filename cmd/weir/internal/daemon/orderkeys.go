@@ -12,11 +12,11 @@ import (
 func (v *delivery) describeKeys(st *admin.SinkState, drained drain.Stats, spilled int, owner bool,
 ) (oldestMoving time.Time) {
 	state := v.State()
-	current, plan, tryingSince := state.Drain, state.Order, state.TryingSince
+	plan, tryingSince := state.Order, state.TryingSince
 	if !plan.Keyed() {
 		return tryingSince // an earlier key may have left spilled records
 	}
-	keys := current.KeyStats()
+	keys := v.KeyStats()
 	st.Requeued.Deferred = max(st.Requeued.Deferred-spilled, 0)
 	for _, name := range keys.Unmatched {
 		st.UnmatchedFields = append(st.UnmatchedFields, name+" for order_key")
@@ -79,7 +79,7 @@ func describeSpillRoom(st *admin.SinkState, room int64, limit string) (fileBytes
 
 // keyChangeWarning returns a warning if a new order key lets records overtake those that wait now, or "".
 func (v *delivery) keyChangeWarning(from, to string) string {
-	waiting := v.Account.Undelivered().ToSend()
+	waiting := v.Undelivered().ToSend()
 	if from == "" || from == to || waiting == 0 {
 		return ""
 	}

@@ -10,7 +10,7 @@ import (
 // progressOf gathers the facts that decide the health of a sink, and sets state.LastAccepted.
 func (rp *reporter) progressOf(v *delivery, state *admin.SinkState, linger time.Duration, now time.Time,
 ) condition.Progress {
-	accepted := v.Account.LastAccepted()
+	accepted := v.LastAccepted()
 	state.LastAccepted = timeOrNil(accepted)
 	oldest := now.Add(-time.Duration(state.OldestAgeSeconds * float64(time.Second)))
 	stillCounts := func(failure time.Time) bool {

@@ -110,7 +110,7 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 	rl.sinks.logHints(&plan.Config)
 	rl.tuner.tune(plan.Config)
 	if slices.ContainsFunc(plan.Changed, func(key string) bool { return strings.HasPrefix(key, "wab.") }) {
-		_ = rl.sinks.storeCursors() // so that the count is up to date; the log reports a failure
+		_ = rl.storage.engine.StoreCursors() // so that the count is up to date; the log reports a failure
 		res.Deletes = rl.retainer.predictDeletion(rl.storage.data, &plan.Config, rl.storage.codec)
 		rl.retainer.logDeletion(res.Deletes)
 	}

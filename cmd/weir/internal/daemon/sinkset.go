@@ -34,9 +34,9 @@ type sinkSet struct {
 	temporaryOutputs atomic.Pointer[map[string][]string]
 
 	downstream *intake.Downstream
-	deliveries []*delivery         // one per sink, in configuration order
-	removed    []admin.LetterStore // of the sinks that are no longer configured
-	holds      map[string]string   // why a sink delivers nothing, by its name
+	deliveries []*delivery           // one per sink, in configuration order
+	removed    []engine.RemovedQueue // of the sinks that are no longer configured
+	holds      map[string]string     // why a sink delivers nothing, by its name
 }
 
 // list describes the sinks to the engine, which opens them in this order.
@@ -68,9 +68,7 @@ func (set *sinkSet) opened(cfg *config.Config) {
 	for _, v := range set.deliveries {
 		set.downstream.SetOrder(v.Name, v.State().Order)
 	}
-	for _, q := range set.storage.engine.Removed() {
-		set.removed = append(set.removed, admin.LetterStore{Sink: q.Name, Store: q.Letters, Removed: true})
-	}
+	set.removed = set.storage.engine.Removed()
 	set.rememberSink(cfg)
 	set.findTemporaryOutputs(cfg)
 	set.logHints(cfg)
@@ -86,7 +84,7 @@ func (set *sinkSet) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 		return nil, err
 	}
 	able := sinks.AbilitiesOf(sink)
-	set.downstream.Add(able, set.storage.wab.Instance())
+	set.downstream.Add(able, set.storage.engine.Instance())
 	if able.LogTo != nil {
 		able.LogTo(v.Log)
 	}
@@ -145,7 +143,7 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 	for i, s := range cfg.AllSinks() {
 		v := set.deliveries[i]
 		if fresh[i] == nil && !all && !begins(cfg.SinkKeyPrefix(i)+"drain.") {
-			v.State().Drain.RetryNow() // the repair may be outside the configuration, such as in a password file
+			v.RetryNow() // the repair may be outside the configuration, such as in a password file
 			continue
 		}
 		if err := v.Restart(fresh[i], new(set.drainOptions(cfg, s, v))); err != nil {
@@ -175,10 +173,15 @@ func (set *sinkSet) pause(sink string, yes bool) bool {
 }
 
 // letters returns the dead letters of each sink, with those of removed sinks first.
-func (set *sinkSet) letters() []admin.LetterStore {
-	all := slices.Clone(set.removed)
+func (set *sinkSet) letters() (all []admin.LetterStore) {
+	for _, q := range set.removed {
+		all = append(all, admin.LetterStore{Sink: q.Name, Store: q.Letters, Removed: true})
+	}
 	for _, v := range set.deliveries {
-		dropping := func(letters []record.Coordinate) error { return v.dropping(set.settings.config().WAB.Dir, letters) }
+		dropping := func(letters []record.Coordinate) error {
+			v.NoteDropping(set.settings.config().WAB.Dir, letters)
+			return nil
+		}
 		all = append(all, admin.LetterStore{Sink: v.Name, Store: v.Letters, Dropping: dropping})
 	}
 	return all
@@ -187,7 +190,7 @@ func (set *sinkSet) letters() []admin.LetterStore {
 // endLinger implements admin.Options.EndLinger.
 func (set *sinkSet) endLinger() {
 	for _, v := range set.deliveries {
-		v.State().Drain.EndLinger()
+		v.EndLinger()
 	}
 }
 
@@ -198,15 +201,14 @@ func (set *sinkSet) setAside(ctx context.Context, sink, prefix string) (ids []st
 		return nil, fmt.Errorf("give at least %d digits of the id that weir status names", minIDDigits)
 	}
 	for _, v := range set.deliveries {
-		current := v.State().Drain
-		for _, s := range current.Stats().Shards {
+		for _, s := range v.Stats().Shards {
 			id := s.Blocking.ID
 			isOtherSink := sink != "" && sink != v.Name
 			matches := id != (record.ID{}) && strings.HasPrefix(id.String(), "sha256:"+prefix)
 			if isOtherSink || !matches {
 				continue
 			}
-			if err := current.SetAside(ctx, id); err != nil {
+			if err := v.SetAside(ctx, id); err != nil {
 				return ids, err
 			}
 			v.Log.Warn("an operator set a record aside", "shard", s.Shard, "id", id.String())

@@ -9,7 +9,6 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/stages"
-	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -27,8 +26,8 @@ type inputs struct {
 
 func (ins *inputs) openSources(cfg config.Config, accepts func() bool) error {
 	env := intake.Environment{
-		Log: ins.storage.wab, Data: ins.storage.data, Logger: ins.log, Unlimited: ins.unlimited, Socket: cfg.Socket.Path,
-		FileLost: func() { ins.sinks.deliveries[0].Account.Count(tally.Files, 1) },
+		Log: ins.storage.engine, Data: ins.storage.data, Logger: ins.log, Unlimited: ins.unlimited, Socket: cfg.Socket.Path,
+		FileLost: ins.storage.engine.NoteLostFile,
 		Accepts:  accepts,
 		Sandbox:  ins.sinks.sandbox,
 		Watch:    ins.storage.engine.Watch,
@@ -46,7 +45,7 @@ func (ins *inputs) openSources(cfg config.Config, accepts func() bool) error {
 // routedSources returns the sources of cfg. They all append to the first shard, which preserves the order of their
 // records.
 func (ins *inputs) routedSources(cfg config.Config) (all []intake.Source) {
-	shard := ins.storage.wab.Writable()[0]
+	shard := ins.storage.engine.Writable()[0]
 	for _, in := range cfg.AllSources() {
 		routes := cfg.RoutesOf(&in)
 		s := intake.Source{Name: in.Name, Type: in.Type, Options: in.Options(), Form: cfg.FormOf(&in)}
@@ -82,7 +81,7 @@ func sinksByPath(cfg *config.Config, routes []config.Route) func(path string) []
 
 func (ins *inputs) openSocket(cfg config.Config) (err error) {
 	var appenders []ingest.Appender
-	for _, s := range ins.storage.wab.Writable() {
+	for _, s := range ins.storage.engine.Writable() {
 		appenders = append(appenders, s)
 	}
 	if ins.ingest, err = ingest.New(ins.ingestConfig(cfg), appenders); err != nil {

@@ -48,7 +48,7 @@ func (v *delivery) noteQueueFailure(err error) { v.queueFailure.Store(&queueFail
 // queueError returns the last failure of the queue, or "" if the endpoint has accepted or refused anything since.
 func (v *delivery) queueError() string {
 	failure := v.queueFailure.Load()
-	if failure == nil || v.Account.LastAccepted().After(failure.at) {
+	if failure == nil || v.LastAccepted().After(failure.at) {
 		return ""
 	}
 	drained := v.Stats()

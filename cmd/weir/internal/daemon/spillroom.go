@@ -13,11 +13,11 @@ const backlogMargin = 4 << 20
 func (set *sinkSet) roomToSpill(v *delivery, kind deadletter.Kind) (bytes int64, limit string) {
 	cfg := set.settings.config()
 	for i, s := range cfg.AllSinks() {
-		backlogLimit := s.BacklogLimit(set.storage.wab.MaxBytes())
+		backlogLimit := s.BacklogLimit(set.storage.engine.MaxBytes())
 		if kind == deadletter.Blocked || set.deliveries[i] != v || backlogLimit == 0 {
 			continue
 		}
-		left := v.Account.Undelivered()
+		left := v.Undelivered()
 		inLog, _ := left.DiskBytes()
 		if backlogLimit-left.LimitBytes() < min(inLog, backlogMargin) {
 			return 0, admin.LimitOfBacklog

@@ -72,7 +72,7 @@ func startStallRig(t *testing.T) *stallRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.storage.wab.Shards()[0].BeforeCursorSave(func() { r.hook("cursor") })
+	r.storage.engine.Writable()[0].BeforeCursorSave(func() { r.hook("cursor") })
 	ended := make(chan error, 1)
 	go func() { ended <- r.Run(t.Context()) }()
 	t.Cleanup(func() { r.check(<-ended) })
@@ -88,8 +88,8 @@ func (r *stallRig) openEngine(data vfs.FS, o engine.Options) (*engine.Engine, er
 		return true
 	}
 	list := o.Sinks
-	o.Sinks = func(log *wab.Log) ([]engine.Sink, error) {
-		all, err := list(log)
+	o.Sinks = func(e *engine.Engine) ([]engine.Sink, error) {
+		all, err := list(e)
 		open := all[0].Open
 		all[0].Open = func(d *engine.Delivery) (sinks.Sink, drain.Options, error) {
 			sink, options, err := open(d)

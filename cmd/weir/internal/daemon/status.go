@@ -61,12 +61,13 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 	cfg := rp.settings.config()
 	st := admin.Status{
 		Version: rp.version, Started: rp.sinks.started, Socket: cfg.Socket.Path, DataDir: cfg.WAB.Dir,
-		UsedBytes: rp.storage.wab.UsedBytes(), MaxBytes: rp.storage.wab.MaxBytes(), LowSpace: rp.storage.wab.LowSpace(),
+		UsedBytes: rp.storage.engine.UsedBytes(), MaxBytes: rp.storage.engine.MaxBytes(),
+		LowSpace:  rp.storage.engine.LowSpace(),
 		Producers: rp.inputs.producers(), Replays: rp.replays.List(),
 	}
 	rp.inputs.sources.Describe(&st)
 	if period := rp.retainer.retention(&cfg); period > 0 {
-		bytes, since := rp.storage.wab.Retained()
+		bytes, since := rp.storage.engine.Retained()
 		st.Retention = &admin.Retention{
 			Seconds: period.Seconds(), Bytes: bytes, Since: timeOrNil(since),
 			EvictedBytes: rp.retainer.retainedLoss.evicted.Load(), MissingBytes: rp.retainer.retainedLoss.missing.Load(),
@@ -75,10 +76,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 	}
 	st.FileSystem = rp.storage.describeFileSystem()
 	// Records move from the log to quarantine and to dead letters. Looking in that order misses none.
-	var logs []wab.Stats
-	for _, s := range rp.storage.wab.Shards() {
-		logs = append(logs, s.Stats())
-	}
+	logs := rp.storage.engine.ShardStats()
 	disk, isCurrent := askDisk()
 	st.Stale = !isCurrent
 	st.FreeBytes = disk.free
@@ -89,14 +87,14 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		st.ConfigFile = disk.configFile
 	}
 	st.MissingKeys = rp.keyStore.missingKeys()
-	for _, store := range rp.sinks.removed {
-		if letters := account.OfRemoved(store.Store).Queue(); letters.Records > 0 {
-			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{Name: store.Sink, DeadLetters: letters})
+	for _, q := range rp.sinks.removed {
+		if letters := q.Undelivered().Queue(); letters.Records > 0 {
+			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{Name: q.Name, DeadLetters: letters})
 		}
 	}
 	var undelivered []account.Undelivered
 	for i, s := range cfg.AllSinks() {
-		left := rp.sinks.deliveries[i].Account.Undelivered()
+		left := rp.sinks.deliveries[i].Undelivered()
 		undelivered = append(undelivered, left)
 		state := rp.sinks.deliveries[i].status(left, cfg.DrainOf(s).Linger, owner)
 		state.Type = s.Type
@@ -125,8 +123,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 	first := &st.Sinks[0]
 	st.Sink, st.Requeued = first.Sink, first.Requeued
 	st.Paused = !slices.ContainsFunc(st.Sinks, func(s admin.SinkState) bool { return !s.Paused })
-	for i, s := range rp.storage.wab.Shards() {
-		w := logs[i]
+	for i, w := range logs {
 		sh := shardStatus(w)
 		sh.Drain = first.Shards[i].Drain
 		if len(st.Sinks) == 1 {
@@ -138,7 +135,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 			sh.BacklogBytes = max(sh.BacklogBytes, ofSink.BacklogBytes)
 			sh.OldestAgeSeconds = max(sh.OldestAgeSeconds, ofSink.OldestAgeSeconds)
 		}
-		for _, seg := range s.SegmentStates(mapSegments) {
+		for _, seg := range rp.storage.engine.SegmentStates(i, mapSegments) {
 			sh.Map = append(sh.Map, segmentStatus(seg))
 		}
 		st.Shards = append(st.Shards, sh)
@@ -151,7 +148,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		st.Writers.Repeated += w.RepeatedRecords
 		st.Writers.MaybeDuplicate += w.UncertainRecords
 	}
-	st.Writers.Known, st.Writers.Displaced = rp.storage.wab.Writers()
+	st.Writers.Known, st.Writers.Displaced = rp.storage.engine.Writers()
 	st.Hints = append(evictionHints(st.Writers, &cfg.WAB), unmountedHints(st.Files().Unmounted)...)
 	refused := uint64(0)
 	for i := range st.Shards {
@@ -174,10 +171,7 @@ func redactErrors(st *drain.Stats) {
 
 // status returns the delivery's progress. The caller fills in the description of the sink.
 func (v *delivery) status(left account.Undelivered, linger time.Duration, owner bool) admin.SinkState {
-	var logs []wab.Stats
-	for _, s := range v.Account.Shards() {
-		logs = append(logs, s.Stats())
-	}
+	logs := v.ShardStats()
 	drained := v.Stats()
 	if !owner {
 		redactErrors(&drained)
@@ -329,8 +323,8 @@ func (ins *inputs) producers() admin.Producers {
 }
 
 func (rp *reporter) syncTimes() (out []histogram.Times) {
-	for _, s := range rp.storage.wab.Shards() {
-		out = append(out, s.Stats().SyncTimes)
+	for _, s := range rp.storage.engine.ShardStats() {
+		out = append(out, s.SyncTimes)
 	}
 	return out
 }

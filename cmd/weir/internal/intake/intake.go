@@ -40,9 +40,17 @@ type Source struct {
 	Sinks func(path string) []string
 }
 
+// Log is what the sources need of the write-ahead log.
+type Log interface {
+	Writable() []*wab.Shard
+	MaxBytes() int64
+	UsedBytes() int64
+	LowSpace() bool
+}
+
 // Environment is what the sources need from the daemon.
 type Environment struct {
-	Log    *wab.Log
+	Log    Log
 	Data   vfs.FS
 	Socket string // the path of the producers' socket
 	Watch  *stages.Watch

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// ErasureLoss predicts which records log.Erase takes from the reach of a replay. data is the log's directory,
-// which is at dataPath.
-func ErasureLoss(data vfs.FS, dataPath string, codec *segment.Codec, log *wab.Log, until time.Time,
+// ErasureLoss predicts which records wab.Log.Erase takes from the reach of a replay. data is the log's directory,
+// which is at dataPath, and cursors has the log's cursor for each shard.
+func ErasureLoss(data vfs.FS, dataPath string, codec *segment.Codec, cursors []wab.Position, until time.Time,
 ) (loss admin.Erasure, err error) {
 	// An erasure waits for these, and reports the letters that cannot be read.
 	spilled, _ := spilledPositions(data, dataPath, codec, func(l *deadletter.Letter) bool {
@@ -31,10 +31,10 @@ func ErasureLoss(data vfs.FS, dataPath string, codec *segment.Codec, log *wab.Lo
 		return loss, err
 	}
 	for _, shard := range shards {
-		if shard.Number >= len(log.Shards()) { // it has appeared since the log was opened
+		if shard.Number >= len(cursors) { // it has appeared since the log was opened
 			continue
 		}
-		next, _ := log.Shards()[shard.Number].Cursor()
+		next := cursors[shard.Number]
 		var segments []deliveredSegment
 		for _, listed := range slices.Concat(shard.Segments, shard.Shadowed) {
 			s, err := measureDelivered(data, listed, next)

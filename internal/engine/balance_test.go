@@ -1,4 +1,4 @@
-package daemon
+package engine
 
 import (
 	"errors"
@@ -6,9 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab"
@@ -33,7 +31,7 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 		defer letters.Close()
 		shard := records.Shards()[0]
 		o := account.Options{Log: records, Damage: new(account.Damage), Letters: letters, Cursors: []account.Cursor{shard}}
-		set := &sinkSet{deliveries: []*delivery{{Delivery: &engine.Delivery{Account: account.Open(o)}}}}
+		e := &Engine{Deliveries: []*Delivery{{account: account.Open(o)}}}
 		deliverOne := func() wab.Position {
 			ticket, err := shard.Append(record.Durable, []byte("record"))
 			if err := errors.Join(err, ticket.Wait()); err != nil {
@@ -45,15 +43,15 @@ func TestCursorsAreStoredOnRequest(t *testing.T) {
 		}
 
 		want := deliverOne()
-		err = set.storeCursors()
+		err = e.StoreCursors()
 		stored, readErr := datadir.Cursors(disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}))
-		if got := stored[config.LogCursor][0].Next; got != want || err != nil || readErr != nil {
+		if got := stored[datadir.LogCursor][0].Next; got != want || err != nil || readErr != nil {
 			t.Errorf("the stored cursor is at %v, want %v; errors: %v, %v", got, want, err, readErr)
 		}
 
 		faults.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/cursor", Err: syscall.EIO, Sticky: true})
 		deliverOne()
-		if err := set.storeCursors(); !errors.Is(err, syscall.EIO) {
+		if err := e.StoreCursors(); !errors.Is(err, syscall.EIO) {
 			t.Errorf("on a failing disk: %v", err)
 		}
 	})

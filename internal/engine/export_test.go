@@ -1,0 +1,11 @@
+package engine
+
+import (
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// CountAsDropped is NoteDropping for a disk in memory, which has no path for the list of dropped letters.
+func (d *Delivery) CountAsDropped(letters []record.Coordinate) {
+	d.account.Leaving(tally.Dropped, letters)
+}
