@@ -258,13 +258,15 @@ func checkOrderKey(f *setting.Faults, text string) {
 
 // routeConfig takes MaxInFlight as it was before fill.
 func (o *Options) routeConfig(maxInFlight int) route.Config {
+	hosted := hidden.Get(o)
 	return route.Config{
-		Order:      order.Settings{OrderKey: o.OrderKey, NeverOvertake: o.NeverOvertake, MaxInFlight: maxInFlight},
-		OpenRecord: o.OpenRecord,
-		Rates:      pace.Rates{Records: o.RateLimit, Bytes: o.ByteRateLimit, Requests: o.RequestRateLimit},
-		Batch:      pace.Size{Records: o.BatchRecords, Bytes: o.BatchBytes},
-		InFlight:   o.MaxInFlight,
-		Thresholds: hidden.Get(o).Thresholds,
+		Order:       order.Settings{OrderKey: o.OrderKey, NeverOvertake: o.NeverOvertake, MaxInFlight: maxInFlight},
+		OpenRecord:  o.OpenRecord,
+		Rates:       pace.Rates{Records: o.RateLimit, Bytes: o.ByteRateLimit, Requests: o.RequestRateLimit},
+		Batch:       pace.Size{Records: o.BatchRecords, Bytes: o.BatchBytes},
+		InFlight:    o.MaxInFlight,
+		Thresholds:  hosted.Thresholds,
+		FixedKeyIDs: hosted.Turns != nil,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/quarantine"
@@ -40,19 +41,13 @@ type housekeeper struct {
 }
 
 // run repeats runOnce until the shard stops.
-func (h *housekeeper) run() {
+func (h *housekeeper) run(own turn.Turn) {
 	// Start with a signal: an already expired timer crashes the race detector under synctest.
 	signal(h.wakeHousekeeper)
 	timer := time.NewTimer(h.log.opts.RetryInterval)
 	defer timer.Stop()
 	h.lastFailure = time.Now().Add(-h.log.opts.RetryInterval)
-	for {
-		select {
-		case <-h.stop:
-			return
-		case <-h.wakeHousekeeper:
-		case <-timer.C:
-		}
+	for own.Await(h.stop, h.wakeHousekeeper, timer.C) {
 		if wait := h.runOnce(); wait > 0 {
 			timer.Reset(wait)
 		}
@@ -550,16 +545,18 @@ func (h *housekeeper) restoreRemoved() (failed bool) {
 
 // findRemoved retires idle segments that were deleted. The committer checks the ones it writes to.
 func (h *housekeeper) findRemoved() {
-	files := map[*segmentFile]written{}
+	var files []*segmentFile
+	var lastWritten []written
 	h.mu.Lock()
 	for _, f := range h.segs {
 		if f.file != nil && f.index > 0 && f.failed == nil {
-			files[f] = f.lastWrittenLocked()
+			files = append(files, f)
+			lastWritten = append(lastWritten, f.lastWrittenLocked())
 		}
 	}
 	h.mu.Unlock()
-	for f, last := range files {
-		if err := last.checkName(h.log.fs); errors.Is(err, ErrRemoved) {
+	for i, f := range files {
+		if err := lastWritten[i].checkName(h.log.fs); errors.Is(err, ErrRemoved) {
 			h.mu.Lock()
 			h.commit.retireLocked(f, "restore", fmt.Errorf("wab: %s: %w", f.name, err))
 			h.mu.Unlock()

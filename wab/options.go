@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/wallog"
@@ -83,7 +85,12 @@ type Options struct {
 	Attest bool
 	// Observer is notified of events.
 	Observer Observer
+
+	scheduling
 }
+
+// scheduling lets a simulation choose the order of the background goroutines.
+type scheduling = hidden.Field[turn.Scheduler]
 
 // Observer holds optional callbacks. They run without locks held, and must not block or call the
 // log. If Damaged or Failed is nil, its events go to slog.Default, so that no loss is silent.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/event"
 	"github.com/weir-agent/weir/wab/folder"
 	"github.com/weir-agent/weir/wab/segfile"
@@ -36,20 +37,16 @@ type preparer struct {
 	beforeShrink func()
 	retiredUpTo  uint64 // the last segment number before the latest shrink
 	usedUpBytes  int64  // the total size of the segments that activateLocked has replaced
+
+	ofProducers turn.Turn // a producer takes it after it has awaited a segment; it never changes
 }
 
 // run prepares segments until the shard stops.
-func (p *preparer) run() {
+func (p *preparer) run(own turn.Turn) {
 	signal(p.wakePreparer)
 	retry := time.NewTimer(p.log.opts.RetryInterval)
 	defer retry.Stop()
-	for {
-		select {
-		case <-p.stop:
-			return
-		case <-p.wakePreparer:
-		case <-retry.C:
-		}
+	for own.Await(p.stop, p.wakePreparer, retry.C) {
 		p.retireOversized()
 		if err := p.prepareNext(); err != nil {
 			retry.Reset(p.log.opts.RetryInterval)
@@ -226,6 +223,7 @@ func (p *preparer) awaitSegmentLocked() error {
 	case <-ch:
 	case <-p.stop:
 	}
+	p.ofProducers.Wait()
 	p.mu.Lock()
 	if p.next == nil {
 		return p.err

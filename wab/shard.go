@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
@@ -31,7 +32,8 @@ func newShard(l *Log, n int) *Shard {
 		wakePreparer: make(chan struct{}, 1), wakeHousekeeper: make(chan struct{}, 1), stop: make(chan struct{}),
 		stats: statistics{syncTimes: newSyncTimes()},
 	}
-	s := &Shard{shardState: st, preparer: &preparer{shardState: st}, damage: damageHandler{st}}
+	s := &Shard{shardState: st, damage: damageHandler{st}}
+	s.preparer = &preparer{shardState: st, ofProducers: hidden.Get(&l.opts).Join()}
 	s.cursor = &cursorStore{shardState: st, fileLock: make(chan struct{}, 1)}
 	s.commit = &committer{shardState: st, preparer: s.preparer, cursor: s.cursor}
 	s.housekeeper = &housekeeper{
@@ -261,9 +263,10 @@ func (s *Shard) SegmentStates(limit int) []SegmentState {
 
 // start begins the background work of a shard.
 func (s *Shard) start() {
-	s.wg.Go(s.housekeeper.run)
+	turns := hidden.Get(&s.log.opts)
+	turns.Go(&s.wg, s.housekeeper.run)
 	if s.writable {
-		s.wg.Go(s.preparer.run)
+		turns.Go(&s.wg, s.preparer.run)
 	}
 }
 

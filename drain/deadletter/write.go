@@ -15,6 +15,9 @@ func (s *Store) beginWrite(ctx context.Context) error {
 	if s.opts.ReadOnly {
 		return ErrReadOnly
 	}
+	if err := ctx.Err(); err != nil { // the select would choose at random
+		return err
+	}
 	select {
 	case s.writeLock <- struct{}{}:
 	case <-ctx.Done():

@@ -28,6 +28,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/storage/cursorplan"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/cursorfile"
@@ -55,7 +57,12 @@ type Options struct {
 	// Failed, if not nil, is called when a cursor cannot be read, stored or removed. No records are
 	// lost, and failed stores are retried.
 	Failed func(name string, shard int, err error)
+
+	scheduling
 }
+
+// scheduling lets a simulation choose when the goroutine of a Group runs.
+type scheduling = hidden.Field[turn.Scheduler]
 
 // Group manages the consumers of a log. It is safe for concurrent use.
 type Group struct {
@@ -81,7 +88,7 @@ func Open(o Options) *Group {
 		g.shards = append(g.shards, g.openShard(log))
 	}
 	g.signal() // store the sources
-	g.wg.Go(g.run)
+	hidden.Get(&o).Go(&g.wg, g.run)
 	return g
 }
 
@@ -172,22 +179,15 @@ func (g *Group) Consumers(name string) []*Consumer {
 }
 
 // run stores changed cursors, at most once per storeInterval.
-func (g *Group) run() {
+func (g *Group) run(own turn.Turn) {
 	t := time.NewTimer(storeInterval)
 	defer t.Stop()
-	for {
-		select {
-		case <-g.changed:
-		case <-g.stop:
-			return
-		}
+	for own.Await(g.stop, g.changed, nil) {
 		if g.store() != nil {
 			g.signal()
 		}
 		t.Reset(storeInterval)
-		select {
-		case <-t.C:
-		case <-g.stop:
+		if !own.Await(g.stop, nil, t.C) {
 			return
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/base/hidden"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/observe"
@@ -110,7 +111,7 @@ func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
 }
 
 // run runs one drain after another, until ctx is done.
-func (d *Delivery) run(ctx context.Context) error {
+func (d *Delivery) run(ctx context.Context, own turn.Turn) error {
 	defer close(d.stopped)
 	d.changePause(func() { d.state.TryingSince = time.Now() })
 	for {
@@ -121,9 +122,11 @@ func (d *Delivery) run(ctx context.Context) error {
 		case err := <-ended:
 			return errors.Join(ErrDrainLost, err)
 		case <-ctx.Done():
+			own.Wait()
 			current.stop()
 			return <-ended
 		case r := <-d.restarts:
+			own.Wait()
 			current.stop()
 			err := <-ended
 			err = errors.Join(err, d.replace(r.sink, *cmp.Or(r.options, &current.options)))
@@ -153,6 +156,7 @@ func (d *Delivery) Restart(fresh sinks.Sink, o *drain.Options) error {
 		return err
 	}
 	r := restart{sink: fresh, options: o, result: make(chan error, 1)}
+	defer d.spec.Host.Turns.Join().Wait()
 	select {
 	case d.restarts <- r:
 		unused = before.Sink

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 )
@@ -55,15 +55,15 @@ func (e *Engine) noteMissingKeys(q Queue) {
 }
 
 // retryUnread ends the holds as soon as it can. It calls opened with each DLQ that it has opened.
-func (e *Engine) retryUnread(ctx context.Context, opened func(Queue)) {
+func (e *Engine) retryUnread(ctx context.Context, own turn.Turn, opened func(Queue)) {
 	isHeld := func(d *Delivery) bool { return d.awaits(anyQueue) }
 	hasWork := func() bool {
 		isInTime := time.Now().Before(e.unread.deadline)
 		hasUnread := len(e.unread.unopened)+len(e.unread.locked) > 0
 		return isInTime && hasUnread || slices.ContainsFunc(e.Deliveries, isHeld)
 	}
-	for hasWork() && beat.Sleep(ctx, retryInterval) {
-		for name := range e.unread.unopened {
+	for hasWork() && own.Sleep(ctx, retryInterval) {
+		for _, name := range slices.Sorted(maps.Keys(e.unread.unopened)) {
 			if q, err := e.openRemovedQueue(name); err == nil {
 				delete(e.unread.unopened, name)
 				opened(q)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -16,34 +17,38 @@ import (
 const readShare = 10
 
 // maintain does the background work until ctx is done.
-func (e *Engine) maintain(ctx context.Context) {
+func (e *Engine) maintain(ctx context.Context, own turn.Turn) {
 	defer close(e.done)
+	own.Wait()
 	var wg sync.WaitGroup
-	wg.Go(func() { e.logStalls(ctx) })
-	wg.Go(func() { e.watchQuarantine(ctx) })
-	wg.Go(func() { e.compactQueues(ctx) })
-	wg.Go(func() { e.followFreedSpace(ctx) })
+	start := func(job func(context.Context, turn.Turn)) {
+		e.opts.Turns.Go(&wg, func(own turn.Turn) { job(ctx, own) })
+	}
+	start(e.watchQuarantine)
+	start(e.compactQueues)
+	start(e.followFreedSpace)
+	wg.Go(func() { e.logStalls(ctx) }) // this and the outages only write log output, so they need no turns
 	for _, d := range e.Deliveries {
 		wg.Go(func() { d.outages.Run(ctx) })
-		wg.Go(func() { d.scanBacklog(ctx) })
+		start(d.scanBacklog)
 	}
 	forward := func(from Queue) {
 		if !e.isHeld {
-			wg.Go(func() { e.forward(ctx, from) })
+			start(func(ctx context.Context, own turn.Turn) { e.forward(ctx, own, from) })
 		}
 	}
 	for _, from := range e.Removed() {
 		forward(from.Queue)
 	}
-	e.retryUnread(ctx, forward)
+	e.retryUnread(ctx, own, forward)
 	wg.Wait()
 }
 
 // compactQueues frees the space of delivered records after a failure. A DLQ does that with each change, but there may
 // be no further change. It also finds the records that a DLQ has lost.
-func (e *Engine) compactQueues(ctx context.Context) {
+func (e *Engine) compactQueues(ctx context.Context, own turn.Turn) {
 	reported := map[string]int64{}
-	for beat.Sleep(ctx, beat.Delay(0)) {
+	for own.Sleep(ctx, beat.Delay(0)) {
 		for _, q := range e.Queues() {
 			if err := q.Letters.Compact(ctx); err != nil && ctx.Err() == nil {
 				e.opts.Log.Warn("cannot free or reserve space in the dead-letter queue; retrying", "sink", q.Name,
@@ -73,23 +78,23 @@ func (e *Engine) reportLoss(q Queue, records int64) {
 }
 
 // scanBacklog has the backlog counted whenever that is needed.
-func (d *Delivery) scanBacklog(ctx context.Context) {
+func (d *Delivery) scanBacklog(ctx context.Context, own turn.Turn) {
 	for ctx.Err() == nil {
 		begun := time.Now()
 		if err := d.account.ScanBacklog(ctx); err != nil {
 			d.Log.Debug("cannot count the backlog; retrying", "error", err)
 		}
-		beat.Sleep(ctx, beat.Delay(readShare*time.Since(begun)))
+		own.Sleep(ctx, beat.Delay(readShare*time.Since(begun)))
 	}
 }
 
 // watchQuarantine delivers skipped records that have become readable. It reads the quarantine at the start, after
 // Reclaim, and whenever its files change.
-func (e *Engine) watchQuarantine(ctx context.Context) {
+func (e *Engine) watchQuarantine(ctx context.Context, own turn.Turn) {
 	var recipients []account.Recipient
 	for _, d := range e.Deliveries {
 		isKeyed := func() bool { return d.State().Order.Keyed() }
-		recipients = append(recipients, account.Recipient{Account: d.account, Keyed: isKeyed, Log: d.Log})
+		recipients = append(recipients, account.Recipient{Account: d.account, Keyed: isKeyed, Log: d.Log, Turn: own})
 	}
 	for seen := uint64(0); ctx.Err() == nil; {
 		begun := time.Now()
@@ -105,6 +110,7 @@ func (e *Engine) watchQuarantine(ctx context.Context) {
 		case <-time.After(beat.Delay(min(readShare*time.Since(begun), time.Minute))):
 		case <-ctx.Done():
 		}
+		own.Wait()
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab/record"
@@ -135,7 +135,7 @@ func (e *Engine) holdSuccessors(from Queue, cause error) {
 
 // forward completes the migration from a removed sink if that has failed, and then migrates its records as they are
 // requeued or unlocked, until ctx is done.
-func (e *Engine) forward(ctx context.Context, from Queue) {
+func (e *Engine) forward(ctx context.Context, own turn.Turn, from Queue) {
 	isAwaited := func(d *Delivery) bool { return d.awaits(from.Name) }
 	hasWork := func() bool { return account.OfRemoved(from.Letters).HasWork() }
 	for version := uint64(0); ctx.Err() == nil; {
@@ -151,8 +151,11 @@ func (e *Engine) forward(ctx context.Context, from Queue) {
 			e.opts.Log.Warn("cannot hand over the letters of a removed sink; retrying", "sink", from.Name, "error", err)
 		}
 		if err != nil || hasWork() { // records were requeued meanwhile, or cannot be read at present
-			beat.Sleep(ctx, retryInterval)
-		} else if version, err = from.Letters.WaitRequeued(ctx, version); err != nil {
+			own.Sleep(ctx, retryInterval)
+			continue
+		}
+		version, err = turn.Settled(own, func() (uint64, error) { return from.Letters.WaitRequeued(ctx, version) })
+		if err != nil {
 			return
 		}
 	}

@@ -123,7 +123,7 @@ func TestALetterOfARemovedSinkIsHandedOverWheneverItIsRequeued(t *testing.T) {
 		defer e.wal.Close()
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		go e.forward(ctx, Queue{Name: "old", Letters: removed})
+		go e.forward(ctx, nil, Queue{Name: "old", Letters: removed})
 		for i, l := range letters {
 			synctest.Wait()
 			if _, err := removed.Requeue(ctx, l.ID); err != nil {
@@ -193,7 +193,7 @@ func TestALossInTheQueueOfARemovedSinkIsReported(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		e.compactQueues(ctx)
+		e.compactQueues(ctx, nil)
 		if _, losses := e.Deliveries[0].account.Balance(nil); losses.Records() != 1 {
 			t.Errorf("the losses are %+v", losses)
 		}

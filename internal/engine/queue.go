@@ -59,7 +59,7 @@ func (e *Engine) openQueue(sink string) (Queue, error) {
 	if err := e.makeQueueDir(dir); err != nil {
 		return Queue{}, fmt.Errorf("%w: %w", ErrQueueDir, err)
 	}
-	o := deadletter.Options{MaxBytes: e.opts.QueueBytes, Codec: e.opts.WAL.Codec}
+	o := deadletter.Options{MaxBytes: e.opts.QueueBytes, Codec: e.opts.WAL.Codec, Rand: e.opts.WAL.Rand}
 	hidden.Set(&o, e.opts.Thresholds)
 	letters, err := deadletter.Open(subdir{e.data, dir}, o)
 	if err != nil {

@@ -11,13 +11,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/test/turntest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -61,7 +61,7 @@ func TestEngineHistories(t *testing.T) {
 	played := 0
 	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			simulate(t, seed, func(w *world) {
+			simulateInOrder(t, seed, turntest.Order(), func(w *world) {
 				(&history{world: w}).play()
 				played++
 				for name := range threshold.Count {
@@ -96,7 +96,9 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"a start fails halfway as the sources change":        787790266,
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, seed, func(w *world) { (&history{world: w}).play() })
+			for _, order := range turntest.Orders(testtier.Size(1, 5)) { // a bug may depend on the order of goroutines
+				simulateInOrder(t, seed, order, func(w *world) { (&history{world: w}).play() })
+			}
 		})
 	}
 }
@@ -167,7 +169,7 @@ func (h *history) playPeriod() {
 }
 
 func (h *history) wait() {
-	time.Sleep(time.Duration(h.between(1, oneOf(h, 300, 3000, 8000))) * time.Millisecond)
+	h.sleep(time.Duration(h.between(1, oneOf(h, 300, 3000, 8000))) * time.Millisecond)
 }
 
 func (h *history) drawEndpoint() *endpoint {
@@ -229,7 +231,7 @@ func (h *history) pause() {
 	p := h.endpoints[i]
 	h.tell("pause %s", p.name)
 	h.engine.Deliveries[i].Pause(true)
-	time.Sleep(2 * p.latency)
+	h.sleep(2 * p.latency)
 	var before int64
 	h.locked(func() { before = p.arrivals })
 	h.reload()
@@ -356,7 +358,7 @@ func (h *history) damage() {
 	case h.oneIn(2):
 		h.whileStopped(func() { h.flipBit("") })
 	default:
-		synctest.Wait()
+		h.awaitOthers()
 		h.flipBit("deadletter")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -18,9 +19,11 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/test/turntest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -40,7 +43,12 @@ const (
 type world struct {
 	t      *testing.T
 	random *rand.Rand
+	ids    io.Reader // for the ids and nonces of files
 	story  []string
+
+	scheduler *turntest.Scheduler // nil if Go chooses the order
+	turn      turn.Turn           // of the test's goroutine
+	trace     *tracer             // nil unless runs are compared
 
 	disk       *vfstest.Disk
 	faults     *vfstest.Injector
@@ -64,23 +72,60 @@ type world struct {
 	period period
 }
 
-// simulate calls play with a world that has no sinks yet, and tells its story if it fails.
+// simulate calls play with a world that has no sinks yet, and tells its story if it fails. Go chooses the order of the
+// goroutines, because some tests hold one in a disk operation, after which it would run without a turn.
 func simulate(t *testing.T, seed uint64, play func(*world)) {
-	synctest.Test(t, func(t *testing.T) {
+	simulateInOrder(t, seed, turntest.GoChooses, play)
+}
+
+// simulateInOrder is like simulate, with an order of goroutines that the seed draws.
+func simulateInOrder(t *testing.T, seed uint64, order int, play func(*world)) {
+	turntest.InDrawnOrder(t, seed, order, func(t *testing.T) {
 		w := &world{t: t, random: rand.New(rand.NewPCG(seed, 0)), limits: new(threshold.Set), shards: 1}
+		w.ids = &seededReader{random: rand.New(rand.NewPCG(seed, 1))}
+		w.scheduler = turntest.Of(t)
+		w.turn = w.scheduler.Turns().Join()
 		w.useDisk(vfstest.NewDisk())
 		w.disk.SetFree(diskBytes)
 		defer func() {
 			_ = w.stop() // the history is over
 			if t.Failed() {
-				t.Log("\n" + strings.Join(w.story, "\n"))
+				t.Logf("seed %d, -order %d:\n%s", seed, order, strings.Join(w.story, "\n"))
 			}
 		}()
 		play(w)
 	})
 }
 
+// seededReader is a source of random bytes that is safe for concurrent use.
+type seededReader struct {
+	mu     sync.Mutex
+	random *rand.Rand
+}
+
+func (r *seededReader) Read(b []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range b {
+		b[i] = byte(r.random.Uint32())
+	}
+	return len(b), nil
+}
+
+// sleep lets time pass. Other goroutines that wake at its end may run before the caller.
+func (w *world) sleep(d time.Duration) { w.turn.Sleep(context.Background(), d) }
+
+// awaitOthers returns once no other goroutine can run at this instant.
+func (w *world) awaitOthers() {
+	if w.scheduler == nil {
+		synctest.Wait()
+		return
+	}
+	w.scheduler.Settle()
+}
+
 func (w *world) tell(format string, args ...any) {
+	w.trace.note(format, args...)
 	w.story = append(w.story, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
 }
 
@@ -100,6 +145,7 @@ func (w *world) locked(f func()) {
 func (w *world) useDisk(disk *vfstest.Disk) {
 	w.disk = disk
 	w.faults = vfstest.NewInjector(disk)
+	w.trace.follow(w.faults)
 }
 
 func (w *world) newEndpoint(o drain.Options, able sinks.Abilities) *endpoint {
@@ -155,9 +201,9 @@ func (w *world) start() (err error) {
 	e, err := engine.Open(w.faults, engine.Options{
 		WAL: wab.Options{
 			Shards: w.shards, SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1, Sources: true, Codec: w.codec,
-			ReadTimeout: readTimeout,
+			ReadTimeout: readTimeout, Rand: w.ids,
 		},
-		Sinks: w.sinks, Thresholds: w.limits, Log: log, Unlimited: log,
+		Sinks: w.sinks, Thresholds: w.limits, Turns: w.scheduler.Turns(), Log: log, Unlimited: log,
 	})
 	w.tell("start: error %v", err)
 	if err != nil {
@@ -165,7 +211,11 @@ func (w *world) start() (err error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
-	go func() { ran <- e.Run(ctx) }()
+	ofRun := w.scheduler.Turns().Join()
+	go func() {
+		ofRun.Wait()
+		ran <- e.Run(ctx)
+	}()
 	w.engine = e
 	w.stopEngine = func() error {
 		cancel()
@@ -213,7 +263,7 @@ func (w *world) inject(f vfstest.Fault) {
 // repairDisk ends the faults. It starts the engine only if that has crashed, or is not running.
 func (w *world) repairDisk(keep vfstest.Keep) {
 	w.faults.Clear()
-	synctest.Wait()
+	w.awaitOthers()
 	if fired := w.faults.Fired(); len(fired) > 0 {
 		w.tell("faults have hit from %v to %v", fired[0].Op, fired[len(fired)-1].Op)
 	}

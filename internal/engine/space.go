@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/wab"
 )
@@ -38,11 +39,11 @@ func (e *Engine) minFreeBytes() int64 { return cmp.Or(e.minFree.Load(), wab.Defa
 // followFreedSpace raises the default limit of the WAL, which is a share of the available space. After a start on a
 // nearly full disk, the WAL would otherwise refuse records however much space becomes free. After any other start, that
 // space is left to other programs.
-func (e *Engine) followFreedSpace(ctx context.Context) {
+func (e *Engine) followFreedSpace(ctx context.Context, own turn.Turn) {
 	if !e.startedNearlyFull {
 		return
 	}
-	for most := int64(0); beat.Sleep(ctx, beat.Delay(0)); {
+	for most := int64(0); own.Sleep(ctx, beat.Delay(0)); {
 		if !e.limitCanRise() { // spares an idle process the system calls
 			continue
 		}

@@ -141,8 +141,9 @@ func (d *disk) watchRequeues(own turn.Turn) {
 	for {
 		var err error
 		own.Wait()
-		version, err = d.store.WaitRequeued(d.loop.Context(), version)
-		own.Wait()
+		version, err = turn.Settled(own, func() (uint64, error) {
+			return d.store.WaitRequeued(d.loop.Context(), version)
+		})
 		if err != nil {
 			d.loop.Post(func() { d.closed = errors.Is(err, deadletter.ErrClosed) })
 			return

@@ -1,6 +1,8 @@
 package route
 
 import (
+	"fmt"
+	"hash/fnv"
 	"hash/maphash"
 	"strings"
 
@@ -16,11 +18,13 @@ type Keys struct {
 	fields   *field.Reader
 	open     func(*record.Record) error // may be nil
 	seed     maphash.Seed
+	isFixed  bool // see Config.FixedKeyIDs
 }
 
-func newKeys(checked string, open func(*record.Record) error) *Keys {
+func newKeys(checked string, open func(*record.Record) error, isFixed bool) *Keys {
 	template, _ := field.Parse(checked)
-	return &Keys{template: template, fields: field.NewReader("", ""), open: open, seed: maphash.MakeSeed()}
+	fields := field.NewReader("", "")
+	return &Keys{template: template, fields: fields, open: open, seed: maphash.MakeSeed(), isFixed: isFixed}
 }
 
 // Text returns the key of a record, or "" if it has none.
@@ -49,6 +53,11 @@ func (k *Keys) IDOf(r *record.Record, shard int, of Stream) order.ID {
 	text := k.Text(r, shard)
 	if text == "" {
 		return 0
+	}
+	if k.isFixed {
+		hash := fnv.New64a()
+		fmt.Fprintln(hash, of.Number, text)
+		return max(order.ID(hash.Sum64()), 1)
 	}
 	type scoped struct {
 		stream int

@@ -26,6 +26,9 @@ type Config struct {
 	Batch      pace.Size
 	InFlight   int // Order.MaxInFlight, or its default
 	Thresholds *threshold.Set
+	// FixedKeyIDs gives an order key the same ID in every run of a simulation. Otherwise the hash has a random seed, so
+	// that no producer can make two keys collide.
+	FixedKeyIDs bool
 }
 
 // Router is what follows from a sink's abilities and a Config. Its exported fields do not change, and it is safe for
@@ -53,7 +56,7 @@ func New(able sinks.Abilities, c Config) *Router {
 	r := &Router{
 		Able:         able,
 		Plan:         order.NewPlan(able, c.Order),
-		Keys:         newKeys(c.Order.OrderKey, c.OpenRecord),
+		Keys:         newKeys(c.Order.OrderKey, c.OpenRecord, c.FixedKeyIDs),
 		Batch:        c.Batch,
 		UsualBatches: c.InFlight,
 		MostBatches:  cmp.Or(c.Order.MaxInFlight, wab.MaxMarks),

@@ -50,6 +50,9 @@ func (r *Batcher) next(ctx context.Context) (Batch, error) {
 func (r *Batcher) await(ctx context.Context) (Batch, error) {
 	for {
 		r.turn.Wait()
+		if err := ctx.Err(); err != nil {
+			return Batch{}, err
+		}
 		b, err := r.cut(ctx)
 		if err != nil || len(b.Records) > 0 {
 			return b, err

@@ -38,6 +38,7 @@ func isLight(b *Batch) bool { return !isHeavy(b) }
 // batches are read by an ordinary goroutine, because waking the thread would cost more than reading them.
 func (r *Batcher) Run(ctx context.Context, to Consumer) (err error) {
 	defer r.reader.Close() // read-only
+	defer r.turn.Wait()
 	if !r.config.OwnsProcess {
 		return r.readWhile(ctx, to, func(*Batch) bool { return true })
 	}
@@ -60,7 +61,7 @@ func (r *Batcher) readWhile(ctx context.Context, to Consumer, matches func(*Batc
 			err = to.Panicked(v)
 		}
 	}()
-	for ctx.Err() == nil {
+	for {
 		b, err := r.next(ctx)
 		switch {
 		case ctx.Err() != nil:
@@ -75,8 +76,7 @@ func (r *Batcher) readWhile(ctx context.Context, to Consumer, matches func(*Batc
 		matched := matches(&b)
 		to.Batch(b)
 		if !matched {
-			break
+			return nil
 		}
 	}
-	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/fnv"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -50,8 +51,8 @@ type Options struct {
 
 // RunsOf returns Options.Runs, given the stored cursors of all sinks by name and shard.
 func RunsOf(cursors map[string]map[int]cursorfile.State) (runs []uint64) {
-	for _, shards := range cursors {
-		t, _ := tally.Of(shards[0])
+	for _, name := range slices.Sorted(maps.Keys(cursors)) {
+		t, _ := tally.Of(cursors[name][0])
 		runs = append(runs, t.Runs...)
 	}
 	return runs

@@ -65,8 +65,10 @@ func (s *Shard) Redelivered(letters []record.Record, remove func() error) error 
 
 // storeCounts saves the cursors of those shards. Once that has failed for countPatience, only the log reports it.
 func (a *Account) storeCounts(counted map[*Shard][]record.ID) (err error) {
-	for shard := range counted {
-		err = errors.Join(err, shard.StoreCursor())
+	for _, shard := range a.shards {
+		if len(counted[shard]) > 0 {
+			err = errors.Join(err, shard.StoreCursor())
+		}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
@@ -29,6 +29,7 @@ type Recipient struct {
 	Account *Account
 	Keyed   func() bool // reports whether it has an order key at present
 	Log     *slog.Logger
+	Turn    turn.Turn // of the goroutine that calls Reclaim
 }
 
 // Reclaim delivers the records that were skipped as unreadable and can be read now.
@@ -71,7 +72,7 @@ func giveBack(ctx context.Context, sinks []Recipient, shard int, records []recor
 // these. Its drain would take each pair for two copies of one record, and have them wait for each other.
 func (to Recipient) awaitFreePositions(ctx context.Context, records []record.Record) error {
 	for to.Account.SharesPositions(records) && to.Keyed() {
-		if !beat.Sleep(ctx, reclaimInterval) {
+		if !to.Turn.Sleep(ctx, reclaimInterval) {
 			return ctx.Err()
 		}
 	}
@@ -86,7 +87,7 @@ func (to Recipient) requeue(ctx context.Context, letters []deadletter.Letter) er
 		n, err := to.Account.requeueSome(ctx, own)
 		if errors.Is(err, deadletter.ErrFull) {
 			to.Log.Warn("records are waiting for space in the dead-letter store", "error", err)
-			if beat.Sleep(ctx, reclaimInterval) {
+			if to.Turn.Sleep(ctx, reclaimInterval) {
 				continue
 			}
 		}
