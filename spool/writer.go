@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,6 +34,7 @@ type writer struct {
 type push struct {
 	payloads [][]byte
 	result   chan error // has room for the result, because the caller may have left
+	single   [1][]byte  // spares the usual push an allocation
 }
 
 // append returns once the records are durable or have failed, or ctx has ended.
@@ -44,7 +46,8 @@ func (w *writer) append(ctx context.Context, payloads [][]byte) error {
 		}
 		return ticket.Wait()
 	}
-	p := &push{payloads: clone(payloads), result: make(chan error, 1)} // the write may outlast the call
+	p := &push{result: make(chan error, 1)}
+	p.payloads = appendClones(p.single[:0], payloads) // the write may outlast the call
 	w.submit(p)
 	select {
 	case err := <-p.result:
@@ -54,12 +57,12 @@ func (w *writer) append(ctx context.Context, payloads [][]byte) error {
 	}
 }
 
-// clone copies the payloads into one allocation.
-func clone(payloads [][]byte) [][]byte {
+// appendClones copies the payloads into one allocation, and appends the copies to a list.
+func appendClones(copies, payloads [][]byte) [][]byte {
 	rest := bytes.Join(payloads, nil)
-	copies := make([][]byte, len(payloads))
-	for i, payload := range payloads {
-		copies[i] = rest[:len(payload):len(payload)]
+	copies = slices.Grow(copies, len(payloads))
+	for _, payload := range payloads {
+		copies = append(copies, rest[:len(payload):len(payload)])
 		rest = rest[len(payload):]
 	}
 	return copies

@@ -117,6 +117,7 @@ func (r *Runner) collectAllLocked(a *attempt) plan {
 func (r *Runner) finish(a *attempt) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.listLocked(a.last)
 	r.watchLocked(a.last)
 	switch p := r.collectAllLocked(a); p.action {
 	case collect:

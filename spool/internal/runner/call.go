@@ -23,6 +23,9 @@ type call struct {
 	job     *job
 	ownJob  job // spares an allocation, if the record has no job yet
 	slot    slot
+	isNoted bool // the journal has it
+	// isUnlisted is true while Runner.jobs lacks the job of a streak. No other attempt can ask for it meanwhile.
+	isUnlisted bool
 
 	started        time.Time
 	followsSuccess bool // another call had succeeded shortly before
@@ -65,7 +68,7 @@ func (r *Runner) run(c *call, d *deadline) {
 	}
 	result := sinks.Outcome{Verdict: sinks.Retry, Reason: "the function ended its goroutine"}
 	defer func() { r.end(c, result) }()
-	result = r.function.Deliver(d.ctx, sinks.Batch{Records: c.records[:], Monitor: c.attempt.drain})[0]
+	result = r.callInStreak(c, d)
 
 	// A deadline of the function's own is an error like any other.
 	result.TimedOut = result.Verdict == sinks.Retry && time.Since(c.started) >= r.options.Timeout
@@ -90,9 +93,11 @@ func (r *Runner) begin(c *call, now time.Time) bool {
 	c.job.current = c
 	c.job.collected = false
 	r.running++
-	if needsNote(&c.records[0]) {
+	c.isNoted = r.needsNoteLocked(&c.records[0], now)
+	if c.isNoted {
+		r.noting.add(now)
 		r.repeatLaterLocked(c)
-		r.journal.put(id, note{state: running, deaths: r.journal.notes[id].deaths})
+		r.journal.put(id, r.journal.notes[id].whileRunning(c))
 	}
 	c.started = now
 	c.followsSuccess = now.Sub(r.lastSuccess) < r.hungAfter()
@@ -108,6 +113,7 @@ func (r *Runner) begin(c *call, now time.Time) bool {
 func (r *Runner) end(c *call, result sinks.Outcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.listLocked(c)
 	id, j := c.id(), c.job
 	wasAbandoned := j.current != c
 	if wasAbandoned {
@@ -124,7 +130,7 @@ func (r *Runner) end(c *call, result sinks.Outcome) {
 		j.result = result
 		r.lastSuccess = c.started
 		isLate := isClosed(c.attempt.over) // the next attempt may come only after a restart
-		if isLate || needsNote(&c.records[0]) {
+		if isLate || c.isNoted {
 			r.noteSuccessLocked(c)
 		}
 	case wasAbandoned: // a newer call decides
@@ -137,6 +143,9 @@ func (r *Runner) end(c *call, result sinks.Outcome) {
 		r.journal.remove(id)
 	}
 
+	if r.ctx.Err() == nil { // a call that the stop has canceled proves nothing
+		r.acquitLocked(id)
+	}
 	if c.watchdog != nil {
 		c.watchdog.Stop()
 	}

@@ -15,13 +15,17 @@
 //
 // # Deaths
 //
-// A journal notes the running calls. A note that is still there at the next start counts as a death of the process
-// during that call, unless the program had announced it; see exit.go. Any return of the function clears the count.
+// A journal notes the running calls; noting.go says which. A note that is still there at the next start counts as a
+// death of the process during that call, unless the program had announced it; see exit.go. The record is then a
+// suspect. Any return of the function clears its count, and a death that no call has caused lowers every count.
 //
 //	deaths       the record
 //	0 or 1       is called as usual
 //	2 or 3       is called while no other timely call runs
 //	4 or more    is parked first, for a time that grows with each death
+//
+// A record during whose lone call the process has died is a killer. While there is one, every suspect is called alone,
+// and is parked first for a time that grows with the number of killers. Each death begins all delays again.
 //
 // A death never makes a dead letter, because a program that is often killed looks the same. With a concurrency of
 // 1, parking would change the order, so all calls pause instead; see pause.go.

@@ -36,7 +36,7 @@ func (r *Runner) excuseLocked(id record.ID, n note) {
 	if n.deaths == 0 {
 		r.journal.remove(id)
 	} else {
-		r.journal.put(id, note{state: suspect, deaths: n.deaths})
+		r.journal.put(id, note{state: suspect, deaths: n.deaths, loneDeaths: n.loneDeaths})
 	}
 }
 
@@ -48,7 +48,7 @@ func (r *Runner) noteAgain(ids []record.ID) {
 		n := r.journal.notes[id]
 		isRunning := r.jobs[id] != nil && r.jobs[id].current != nil
 		if isRunning && n.state != succeeded {
-			r.journal.put(id, note{state: running, deaths: n.deaths})
+			r.journal.put(id, n.whileRunning(r.jobs[id].current))
 		}
 	}
 }

@@ -51,7 +51,7 @@ func (r *Runner) planLocked(id record.ID) plan {
 		reason := fmt.Sprintf("the process has ended during %d calls for this record", n.deaths)
 		return plan{action: park, until: n.notBefore, reason: reason}
 	}
-	return plan{action: start, alone: n.deaths >= aloneAfter}
+	return plan{action: start, alone: r.runsAloneLocked(n)}
 }
 
 func (r *Runner) planWhileRunning(c *call, now time.Time) plan {

@@ -28,10 +28,10 @@ func TestTheGoldenJournalIsReadAndDamageLosesOneNote(t *testing.T) {
 	must(t, err)
 	defer data.Close()
 	want := map[record.ID]note{
-		{1}: {running, 1, time.UnixMilli(0), unordered},
-		{2}: {suspect, 5, time.UnixMilli(1_800_000_000_000), unordered},
-		{3}: {succeeded, 0, time.UnixMilli(0), unordered},
-		{4}: {succeeded, 0, time.UnixMilli(0), 0x01020304},
+		{1}: {state: running, deaths: 1, notBefore: time.UnixMilli(0)},
+		{2}: {state: suspect, deaths: 5, notBefore: time.UnixMilli(1_800_000_000_000)},
+		{3}: {state: succeeded, notBefore: time.UnixMilli(0)},
+		{4}: {state: succeeded, notBefore: time.UnixMilli(0), sequence: 0x01020304},
 	}
 	wantNotes := func(stored []byte) {
 		t.Helper()
@@ -60,12 +60,35 @@ func TestTheGoldenJournalIsReadAndDamageLosesOneNote(t *testing.T) {
 
 func TestTheDelayIsBounded(t *testing.T) {
 	now := time.Now()
-	for _, n := range []note{
-		{state: running, deaths: mostDeaths},
-		{state: suspect, deaths: mostDeaths, notBefore: now.AddDate(1, 0, 0)},
+	for end, n := range map[ending]note{
+		diedDuringCall: {state: running, deaths: mostDeaths},
+		closed:         {state: suspect, deaths: mostDeaths, notBefore: now.AddDate(1, 0, 0)},
 	} {
-		if got := n.afterRestart(now); got != (note{suspect, mostDeaths, now.Add(longestDelay), unordered}) {
+		got := n.after(end)
+		got = got.delayedBy(delayAfter(got.deaths), end, now)
+		if got != (note{state: suspect, deaths: mostDeaths, notBefore: now.Add(longestDelay)}) {
 			t.Errorf("%+v became %+v", n, got)
 		}
+	}
+}
+
+func TestTheGoldenJournalOfAKilledRunIsRead(t *testing.T) {
+	golden, err := os.ReadFile("testdata/calls-v1-killed")
+	must(t, err)
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, journalFile), golden, 0o600))
+	data, err := vfs.OpenDir(dir)
+	must(t, err)
+	defer data.Close()
+	want := map[record.ID]note{{1}: {state: running, deaths: 3, loneDeaths: 1, isAlone: true, notBefore: time.UnixMilli(0)}}
+	for _, wasLeftOpen := range []bool{true, false} {
+		j := openJournal(data, slog.Default())
+		if !maps.Equal(j.notes, want) || j.killers != 1 || j.wasLeftOpen != wasLeftOpen {
+			t.Errorf("got %+v", j)
+		}
+		j.close()
+	}
+	if !bytes.HasSuffix(golden, encodeEntry(record.ID{1}, want[record.ID{1}])) {
+		t.Error("the note is encoded differently")
 	}
 }

@@ -2,7 +2,6 @@ package runner
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/wab/record"
@@ -13,26 +12,24 @@ import (
 // the process also ends without the record:
 //
 //	during the pause            the last death
-//	the process ends            does not count, because the journal still has the count before it
+//	the process ends            does not count, as after any death while no call is running
 //	the queue is closed         counts, and the next run continues the pause
 //	neither                     counts, and the record is called
 //
 // No pause proves that the record is to blame, so only Options.MayPassSuspects lets parking follow the first one.
 type pause struct {
-	id       record.ID
-	note     note // for the journal, once the process has survived
-	survived sync.Once
+	until time.Time
 }
 
-func (r *Runner) needsPause(n note) bool {
-	mayPark := r.options.MayPassSuspects && n.deaths > parkAfter
-	isDelayed := n.notBefore.After(time.Now())
-	return r.options.Concurrency == 1 && isDelayed && !mayPark
+// mayPark reports whether later records may pass a suspect during its delay. Otherwise the delay is a pause.
+func (r *Runner) mayPark(n note) bool {
+	return r.options.Concurrency > 1 || r.options.MayPassSuspects && n.deaths > parkAfter
 }
 
 func (r *Runner) beginPause(id record.ID, n note) {
-	r.pause = &pause{id: id, note: n}
-	r.journal.put(id, note{state: suspect, deaths: n.deaths - 1})
+	if n.notBefore.After(r.pause.until) {
+		r.pause.until = n.notBefore
+	}
 	r.options.Log.Error("the process keeps ending during the call for a record, so delivery is paused",
 		"id", id.String(), "times", n.deaths, "until", n.notBefore.Round(time.Second),
 		"remedy", suspectRemedy+"; or set Options.Timeout, so that later records may pass it")
@@ -40,10 +37,7 @@ func (r *Runner) beginPause(id record.ID, n note) {
 
 // awaitPause reports whether calls may start. The attempt waits, because other keys could pass a deferred record.
 func (r *Runner) awaitPause(ctx context.Context) bool {
-	if r.pause == nil {
-		return true
-	}
-	if left := time.Until(r.pause.note.notBefore); left > 0 {
+	if left := time.Until(r.pause.until); left > 0 {
 		select {
 		case <-time.After(left):
 		case <-ctx.Done():
@@ -52,17 +46,5 @@ func (r *Runner) awaitPause(ctx context.Context) bool {
 			return false
 		}
 	}
-	r.survivePause()
 	return true
-}
-
-func (r *Runner) survivePause() {
-	if r.pause == nil {
-		return
-	}
-	r.pause.survived.Do(func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.journal.put(r.pause.id, r.pause.note)
-	})
 }

@@ -28,7 +28,7 @@ type Runner struct {
 	function sinks.Func
 	options  Options
 	slots    *slots
-	pause    *pause // of this run, or nil; fixed by Open
+	pause    pause // of this run; fixed by Open
 
 	ctx      context.Context // the parent of each call's
 	cancel   context.CancelFunc
@@ -46,6 +46,9 @@ type Runner struct {
 	recalled    map[sequence][]record.ID // those from earlier runs; guarded by mu
 	lastSuccess time.Time                // the start of the last call that has succeeded; guarded by mu
 
+	noting noting // guarded by mu
+	// interrupted has the records whose calls were running at the last death, until they return. It is guarded by mu.
+	interrupted     map[record.ID]bool
 	hasExpectedExit bool // guarded by mu
 }
 
@@ -54,7 +57,7 @@ func New(function sinks.Func, o Options) *Runner {
 	r := &Runner{
 		function: function, options: o, slots: &slots{free: o.Concurrency},
 		stopping: make(chan struct{}), idle: make(chan struct{}), stopped: make(chan struct{}),
-		jobs: map[record.ID]*job{}, recalled: map[sequence][]record.ID{},
+		jobs: map[record.ID]*job{}, recalled: map[sequence][]record.ID{}, interrupted: map[record.ID]bool{},
 	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -64,22 +67,19 @@ func New(function sinks.Func, o Options) *Runner {
 // all notes are obsolete. The caller must call Stop, and Close once the drain has ended.
 func (r *Runner) Open(data vfs.FS, isEmpty bool) {
 	r.journal = openJournal(data, r.options.Log)
+	end := endingOf(r.journal)
 	for id, n := range r.journal.notes {
 		switch {
 		case isEmpty:
 			r.journal.remove(id)
 		case n.state == succeeded:
 			r.recallSuccess(id, n.sequence)
-		default:
-			n = n.afterRestart(time.Now())
-			if r.needsPause(n) {
-				r.beginPause(id, n)
-				continue
-			}
-			r.journal.put(id, n)
-			logSuspect(r.options.Log, id, n)
 		}
 	}
+	r.judgeSuspects(end)
+
+	hasSuspects := len(r.journal.notes) > len(r.successes)
+	r.noting.isWary = end != closed || hasSuspects || len(r.recalled) > 0
 }
 
 // Abilities implements sinks.Able.
@@ -133,7 +133,6 @@ func (r *Runner) noteIdleLocked() {
 // Close closes the journal. A call that still runs counts as no death, and its result is ignored. isEmpty is as for
 // Open.
 func (r *Runner) Close(isEmpty bool) {
-	r.survivePause()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for id, n := range r.journal.notes {

@@ -3,6 +3,7 @@ package runner
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // slots admits calls in the order of their arrival. A call that runs alone excludes only timely calls, and only while
@@ -13,6 +14,7 @@ type slots struct {
 	timely    int
 	exclusive bool // a timely call runs alone
 	queue     []*slot
+	isAwaited atomic.Bool // queue is not empty; it may be read without mu
 }
 
 // A slot is one call's claim. Its stage only rises.
@@ -40,6 +42,7 @@ func (all *slots) acquire(s *slot, giveUp <-chan struct{}) bool {
 	}
 	s.admitted = make(chan struct{})
 	all.queue = append(all.queue, s)
+	all.isAwaited.Store(true)
 	all.mu.Unlock()
 	select {
 	case <-s.admitted:
@@ -83,4 +86,5 @@ func (all *slots) advance(s *slot, to stage) {
 		close(all.queue[0].admitted)
 		all.queue = all.queue[1:]
 	}
+	all.isAwaited.Store(len(all.queue) > 0)
 }
