@@ -3,6 +3,8 @@ package spool
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -23,6 +25,10 @@ type queueSink struct {
 func newQueueSink(sink sinks.Sink, o Options, disk *storage) queueSink {
 	s := queueSink{Sink: sink, able: sinks.AbilitiesOf(sink), plain: disk.plain}
 	function, isFunc := sink.(sinks.Func)
+	if !isFunc && hidesFunc(reflect.ValueOf(sink), deepestWrapper) {
+		disk.unlimited.Warn("the sink wraps a sinks.Func, so slow calls are repeated, and a record that kills the "+
+			"process is not isolated; wrap the function instead, and pass Open a sinks.Func", "sink", fmt.Sprintf("%T", sink))
+	}
 	switch {
 	case isFunc:
 		s.runner = runner.New(function, runner.Options{
@@ -36,6 +42,29 @@ func newQueueSink(sink sinks.Sink, o Options, disk *storage) queueSink {
 		s.able.MaxRequests = o.Concurrency
 	}
 	return s
+}
+
+// deepestWrapper limits the steps of hidesFunc, because sinks can refer to each other.
+const deepestWrapper = 16
+
+// hidesFunc reports whether v is a sinks.Func, or leads to one through fields that are sinks themselves. It reads no
+// other field, because the sink's own goroutines may be changing those.
+func hidesFunc(v reflect.Value, steps int) bool {
+	if !v.IsValid() || steps == 0 {
+		return false
+	}
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return hidesFunc(v.Elem(), steps-1)
+	case reflect.Struct:
+		sink := reflect.TypeFor[sinks.Sink]()
+		for field, value := range v.Fields() {
+			if field.Type.Implements(sink) && hidesFunc(value, steps-1) {
+				return true
+			}
+		}
+	}
+	return v.Type() == reflect.TypeFor[sinks.Func]() && !v.IsNil()
 }
 
 func (s queueSink) Abilities() sinks.Abilities { return s.able }

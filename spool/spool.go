@@ -25,7 +25,6 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -196,7 +195,8 @@ func (q *Queue) checkSize(payloads [][]byte) error {
 
 // Stats counts the records of a directory. The counts continue across restarts.
 type Stats struct {
-	// Waiting counts the records that are still to be delivered, including those that are being retried.
+	// Waiting counts the records that are still to be delivered, including those that are being retried. A file that
+	// cannot be read yet keeps it above 0.
 	Waiting int64
 	// Delivered counts the records that the sink has accepted, each once.
 	Delivered int64
@@ -209,33 +209,3 @@ type Stats struct {
 
 // Stats returns the present counts. It does no I/O.
 func (q *Queue) Stats() Stats { return q.storage.stats() }
-
-// Wait checks the counts at intervals that grow between these bounds.
-const shortestPoll, longestPoll = time.Millisecond, 50 * time.Millisecond
-
-// Wait returns nil once no record is waiting. Dead letters and lost records do not wait, so check Stats for them. If
-// ctx ends first, the error wraps that of ctx, and says how many records wait and why.
-func (q *Queue) Wait(ctx context.Context) error {
-	for pause := shortestPoll; q.Stats().Waiting > 0; pause = min(2*pause, longestPoll) {
-		q.delivery.EndLinger()
-		select {
-		case <-time.After(pause):
-		case <-q.closed:
-			if q.Stats().Waiting > 0 {
-				return ErrClosed
-			}
-		case <-ctx.Done():
-			q.delivery.expectExit()
-			return q.stillWaiting(ctx.Err())
-		}
-	}
-	return nil
-}
-
-func (q *Queue) stillWaiting(cause error) error {
-	err := fmt.Errorf("spool: wait for %s: %w", units.Count(q.Stats().Waiting, "record"), cause)
-	if why := q.delivery.lastError(); why != "" {
-		return fmt.Errorf("%w; the last failure was %s", err, why)
-	}
-	return err
-}

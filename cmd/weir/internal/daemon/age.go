@@ -60,6 +60,9 @@ func oldestAge(w wab.Stats, dr drain.ShardStats, linger, atLeast time.Duration) 
 	if !dr.Oldest.IsZero() {
 		return max(time.Since(dr.Oldest), atLeast)
 	}
+	if w.Oldest.IsZero() { // the backlog is a segment that cannot be read yet
+		return atLeast
+	}
 	if dr.State > drain.Delivering || len(w.Faults) > 0 {
 		return time.Since(w.Oldest)
 	}
