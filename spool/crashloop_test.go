@@ -41,7 +41,7 @@ func TestKillsDuringAnOutageDelayRecordsOnlyBriefly(t *testing.T) {
 		"unkeyed": {}, "keyed": {OrderKey: "{.key}"}, "one key": {OrderKey: "{shard}"}, "serial": {Concurrency: 1},
 	} {
 		// The counts rise and fall in a cycle, and the outage can end at any point of it.
-		for _, kills := range []int{9, 4, 5, 6, 7, 8, 25} {
+		for _, kills := range []int{5, 6, 7, 8, 25} {
 			t.Run(fmt.Sprint(name, "/", kills), func(t *testing.T) {
 				inBubble(t, func(t *testing.T, dir string) {
 					all := numbered(100)

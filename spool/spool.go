@@ -166,12 +166,19 @@ func (q *Queue) Push(ctx context.Context, payloads ...[]byte) error {
 	if q.pushing.Add(-1) == 0 {
 		q.delivery.pushesEnded()
 	}
-	switch {
-	case err == nil, errors.Is(err, ctx.Err()):
+	if err == nil || errors.Is(err, ctx.Err()) {
 		return err
+	}
+	return pushError(err)
+}
+
+// pushError translates an error of the WAL. wab.ErrNoSpace alone is not ErrFull, because any failure to create a
+// segment matches it.
+func pushError(err error) error {
+	switch {
 	case errors.Is(err, wab.ErrClosed):
 		return ErrClosed
-	case errors.Is(err, wab.ErrFull), errors.Is(err, wab.ErrNoSpace), deadletter.IsNoSpace(err):
+	case errors.Is(err, wab.ErrFull), deadletter.IsNoSpace(err):
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	return fmt.Errorf("spool: push: %w", err)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/weir-agent/weir/wab/internal/progress"
@@ -88,7 +89,7 @@ func (c *committer) admitLocked(bytes int64) error {
 	case c.vetoed || c.log.used.Load()+bytes > c.log.limits.maxBytes.Load():
 		return ErrFull
 	case c.log.folder.LowSpace():
-		return fmt.Errorf("%w: free space is below min_free_bytes", ErrNoSpace)
+		return alsoMatching{fmt.Errorf("%w: free space is below min_free_bytes", ErrNoSpace), syscall.ENOSPC}
 	}
 	return nil
 }

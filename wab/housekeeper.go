@@ -214,6 +214,7 @@ func (h *housekeeper) seal(f *segmentFile) error {
 	if err == nil {
 		err = file.Truncate(size)
 	}
+	isMapped := errors.Is(err, syscall.EBUSY) // by a virus scanner, for example
 	if err == nil {
 		err = h.syncSealed(f, file, size)
 	}
@@ -223,6 +224,9 @@ func (h *housekeeper) seal(f *segmentFile) error {
 		f.retire(retired, err) // still readable; sealed after the next start
 		f.file = nil
 		h.mu.Unlock()
+		if isMapped { // the records are synced, so nothing is wrong with the file or the disk
+			return nil
+		}
 		return err
 	}
 	name := h.path(f.stemName() + segfile.SealedSuffix)

@@ -93,7 +93,7 @@ func (p *preparer) prepareNext() error {
 	case err != nil:
 		p.wantBytes = 0 // the append that wanted a larger one gets the error, too
 		p.faults.Record("prepare", err)
-		p.doneLocked(fmt.Errorf("%w: %w", ErrNoSpace, err))
+		p.doneLocked(withoutSegment(err))
 		return err
 	}
 	p.next = f
@@ -104,6 +104,23 @@ func (p *preparer) prepareNext() error {
 	p.doneLocked(nil)
 	return nil
 }
+
+// withoutSegment returns the error for appends while the next segment cannot be created. It always matches ErrNoSpace,
+// but only a full disk is called that.
+func withoutSegment(cause error) error {
+	if isNoSpace(cause) {
+		return fmt.Errorf("%w: %w", ErrNoSpace, cause)
+	}
+	return alsoMatching{cause, ErrNoSpace}
+}
+
+// alsoMatching has the text of its error, and matches another one too.
+type alsoMatching struct {
+	error
+	other error
+}
+
+func (e alsoMatching) Unwrap() []error { return []error{e.error, e.other} }
 
 // makeSegment creates a segment, reusing spare if it is not nil. On error it leaves no file behind.
 func (p *preparer) makeSegment(number uint64, spare *segmentFile, want int64) (*segmentFile, error) {

@@ -23,7 +23,8 @@ var (
 	ErrClosed = errors.New("wab: the log is closed")
 	// ErrFull means that MaxBytes is reached. Confirming records frees space.
 	ErrFull = errors.New("wab: the byte cap is reached")
-	// ErrNoSpace means that the disk is nearly full, or a new segment could not be created.
+	// ErrNoSpace means that the disk is nearly full, or a new segment could not be created. If the cause
+	// is a lack of space, the error also matches syscall.ENOSPC or syscall.EDQUOT.
 	ErrNoSpace = errors.New("wab: no space for more records")
 	// ErrMoved means that the data directory is gone, so a restart would not find new records.
 	ErrMoved = errors.New("wab: the data directory was removed, moved or replaced: put it back, or restart")

@@ -3,6 +3,7 @@ package segfile
 import (
 	"errors"
 	"path"
+	"syscall"
 
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -74,7 +75,11 @@ func (p Plan) fill(file vfs.File) (int64, error) {
 	}
 	for filled < size && (p.Outrun == nil || !p.Outrun()) {
 		if filled >= p.MinSize && p.Awaited() {
-			if err := file.Truncate(filled); err != nil {
+			err := file.Truncate(filled)
+			if errors.Is(err, syscall.EBUSY) { // another program has it mapped, so it keeps its size
+				break
+			}
+			if err != nil {
 				return 0, err
 			}
 			size = filled

@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/windows"
 
 	"github.com/weir-agent/weir/internal/system/durabledir"
-	"github.com/weir-agent/weir/internal/system/filesystem"
 	"github.com/weir-agent/weir/internal/system/ownership"
 )
 
@@ -71,16 +70,16 @@ func (d *Dir) create(name string) (*os.File, error) {
 	if _, err := os.Lstat(full); err == nil { // for a directory, CreateFile would only deny access
 		return nil, syscall.EEXIST
 	}
-	return openPrivateFile(full, shareAll, windows.CREATE_NEW)
+	return d.openPrivateFile(full, shareAll, windows.CREATE_NEW)
 }
 
-// openPrivateFile opens a file for reading and writing. Only this user can use one that it creates.
-func openPrivateFile(full string, share, disposition uint32) (*os.File, error) {
+// openPrivateFile opens a file for reading and writing. One that it creates is private to the accounts of d.
+func (d *Dir) openPrivateFile(full string, share, disposition uint32) (*os.File, error) {
 	name, err := windows.UTF16PtrFromString(full)
 	if err != nil {
 		return nil, err
 	}
-	private, err := ownership.Private()
+	private, err := ownership.PrivateIn(d.path)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +99,7 @@ func openPrivateFile(full string, share, disposition uint32) (*os.File, error) {
 func (d *Dir) Mkdir(name string) error {
 	full, err := d.pathOf(name)
 	if err == nil {
-		err = ownership.Mkdir(full)
+		err = ownership.MkdirIn(d.path, full)
 	}
 	if err != nil {
 		return pathError("mkdir", name, err)
@@ -128,7 +127,7 @@ func (d *Dir) rename(oldname, newname string) error {
 		return syscall.EEXIST
 	}
 	// Microsoft does not say what flushing a directory guarantees, so the file's own metadata is flushed too.
-	f, err := openPrivateFile(from, shareAll, windows.OPEN_EXISTING)
+	f, err := d.openPrivateFile(from, shareAll, windows.OPEN_EXISTING)
 	if err != nil {
 		return err
 	}
@@ -193,7 +192,8 @@ func (d *Dir) finishRemovals() {
 	}
 }
 
-// SyncDir implements FS.
+// SyncDir implements FS. Windows does not promise that a directory can be flushed, and network shares refuse it. That
+// is no error, because a rename is written through, and flushes its file too.
 func (d *Dir) SyncDir(name string) error {
 	dir, err := d.dir(name)
 	if err != nil {
@@ -210,8 +210,8 @@ func (d *Dir) SyncDir(name string) error {
 		return pathError("syncdir", name, err)
 	}
 	defer f.Close() // nothing was written through it
-	if err := f.Sync(); err != nil {
-		return filesystem.ExplainDirSync(pathError("syncdir", name, err), full)
+	if err := durabledir.Flush(f); err != nil {
+		return pathError("syncdir", name, err)
 	}
 	return nil
 }

@@ -42,6 +42,8 @@ func portable(err error) error {
 		return portableError{err, syscall.ENOSPC}
 	case windows.ERROR_DISK_QUOTA_EXCEEDED:
 		return portableError{err, syscall.EDQUOT}
+	case windows.ERROR_USER_MAPPED_FILE:
+		return portableError{err, syscall.EBUSY}
 	case windows.ERROR_DIR_NOT_EMPTY:
 		return portableError{err, syscall.ENOTEMPTY}
 	case windows.ERROR_INVALID_FUNCTION, windows.ERROR_INVALID_PARAMETER, windows.ERROR_NEGATIVE_SEEK:

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -33,13 +34,16 @@ func (l *dirLock) path() string {
 
 func (l *dirLock) open() (*os.File, error) {
 	if l.name == "." { // nobody may delete this file, or a second process could lock a new one
-		return openPrivateFile(l.path(), shareAll&^windows.FILE_SHARE_DELETE, windows.OPEN_ALWAYS)
+		return l.dir.openPrivateFile(l.path(), shareAll&^windows.FILE_SHARE_DELETE, windows.OPEN_ALWAYS)
 	}
 	return l.dir.openOrCreate(l.name)
 }
 
 func (l *dirLock) take() error {
 	f, err := l.open()
+	if errors.Is(err, windows.ERROR_SHARING_VIOLATION) { // as with a queue, the remedy is to try again later
+		return fmt.Errorf("%w: %w", ErrLocked, cause(err))
+	}
 	if err != nil {
 		return err
 	}
@@ -80,7 +84,7 @@ func (l *dirLock) check() error {
 	}
 	old := l.file
 	err = l.take()
-	if errors.Is(err, ErrLocked) {
+	if errors.Is(err, ErrLocked) && !isBusy(err) {
 		return lostLockError{ErrLocked}
 	}
 	if err == nil {

@@ -74,7 +74,7 @@ type File interface {
 	// Preallocate reserves space for [off, off+n) and extends the file to cover it. Unwritten bytes
 	// read as zeros. If the file system cannot reserve space, it only extends the file.
 	Preallocate(off, n int64) error
-	// Truncate sets the size.
+	// Truncate sets the size. On Windows, it fails with syscall.EBUSY while another program has the file mapped.
 	Truncate(size int64) error
 	// Size returns the size in bytes.
 	Size() (int64, error)

@@ -56,7 +56,9 @@ tests=$(tests_with 'listenAddrs[(]t[)]' cmd/weida/e2e/commands/*_test.go)
 test+=(-tags wine -ldflags=-checklinkname=0 -timeout 30m)
 # These cases must notice that an open file was deleted. Wine 8 keeps its name, and does not report the deletion.
 skip='^TestDirSuite/^links$|^TestALossInTheQueue/^a_removed_file$|^TestARemovedQueueDirectory'
-"${test[@]}" -skip "$skip" ./wab/vfs ./internal/system/ownership ./clients/go ./spool/...
+# These simulate many hours, which takes Wine minutes, and they need nothing that is particular to Windows.
+skip+='|^TestDeadlyRecordsDoNotKeep|^TestKillsDuringAnOutage'
+"${test[@]}" -skip "$skip" ./wab/vfs ./internal/system/{durabledir,ownership} ./clients/go ./spool/...
 
 export WINDOWS_APP=$PWD/bin/_test/app.exe
 go build -ldflags=-w -o "$WINDOWS_APP" ./cmd/weir/e2e/windows/app

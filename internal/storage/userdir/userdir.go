@@ -5,6 +5,8 @@
 package userdir
 
 import (
+	"fmt"
+
 	"github.com/weir-agent/weir/internal/system/ownership"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -24,4 +26,21 @@ func follow(path string, open func(string) (*vfs.Dir, error)) (*vfs.Dir, error) 
 		return nil, err
 	}
 	return open(target)
+}
+
+// WhileLocked calls change with the lock on the directory, which may still be open to other users. That keeps a
+// process from changing the permissions of a directory that another one is using. If the directory cannot be opened,
+// it does nothing, and leaves the report to the caller's own attempt.
+func WhileLocked(path string, change func()) error {
+	dir, err := Open(path)
+	if err != nil {
+		return nil
+	}
+	defer dir.Close() // nothing is written through it
+	lock, err := dir.Lock(".")
+	if err != nil {
+		return fmt.Errorf("wab: lock the data directory: %w", err)
+	}
+	change()
+	return lock.Close()
 }

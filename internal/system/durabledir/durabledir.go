@@ -38,8 +38,13 @@ func Sync(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err = f.Sync(); cannotSync(err) {
-		err = nil
+	return errors.Join(Flush(f), f.Close())
+}
+
+// Flush syncs a directory from OpenForSync. It does nothing if the system cannot sync that directory.
+func Flush(dir *os.File) error {
+	if err := dir.Sync(); !cannotSync(err) {
+		return err
 	}
-	return errors.Join(err, f.Close())
+	return nil
 }

@@ -12,8 +12,8 @@ import (
 
 const elsewhere = "use a new directory on NTFS, such as one in %LocalAppData%"
 
-// CheckFolder returns an ErrForeign unless only this user, the system and administrators can modify the directory.
-// Windows has no sticky directories.
+// CheckFolder returns an ErrForeign unless this user, the system or an administrator owns the directory, and no broad
+// group can modify it. Windows has no sticky directories.
 func CheckFolder(path string, _ bool) error {
 	a, err := accessOf(path)
 	switch {
@@ -22,7 +22,7 @@ func CheckFolder(path string, _ bool) error {
 	case !a.ownerTrusted:
 		return fmt.Errorf("%s belongs to %s: %w; run this program as that user, or %s", path, a.owner, ErrForeign, elsewhere)
 	case a.others&writeRights != 0:
-		return fmt.Errorf("%s grants write access to other accounts: %w; remove it with icacls, or %s", path, ErrForeign,
+		return fmt.Errorf("%s grants write access to a group such as Users: %w; remove it with icacls, or %s", path, ErrForeign,
 			elsewhere)
 	}
 	return nil
@@ -34,8 +34,8 @@ func CheckFile(path string, _ fs.FileInfo) error { return CheckFolder(path, fals
 // Tighten is MakePrivate. A copied file gets the permissions of its new place, so it is not private as it is on Unix.
 func Tighten(path string) (was fs.FileMode, changed bool, err error) { return MakePrivate(path) }
 
-// MakePrivate gives the permissions of Private to a file or directory that others can use, unless one of them owns it.
-// was is the mode that comes closest to its former permissions.
+// MakePrivate takes their access to a file or directory from broad groups, unless another user owns it. Named
+// accounts and Administrators keep theirs. was is the mode that comes closest to its former permissions.
 func MakePrivate(path string) (was fs.FileMode, changed bool, err error) {
 	a, err := accessOf(path)
 	if err != nil || !a.ownerTrusted || a.others&(readRights|writeRights) == 0 {
@@ -45,7 +45,7 @@ func MakePrivate(path string) (was fs.FileMode, changed bool, err error) {
 	if a.others&writeRights != 0 {
 		was = 0o666
 	}
-	if err := setPrivate(path); err != nil {
+	if err := setPrivate(path, a); err != nil {
 		return was, false, &fs.PathError{Op: "restrict", Path: path, Err: err}
 	}
 	return was, true, nil
@@ -54,8 +54,8 @@ func MakePrivate(path string) (was fs.FileMode, changed bool, err error) {
 // SetNamedSecurityInfo would also change every file below a directory, and some may be those of other programs.
 var setFileSecurity = windows.NewLazySystemDLL("advapi32.dll").NewProc("SetFileSecurityW")
 
-func setPrivate(path string) error {
-	private, err := Private()
+func setPrivate(path string, a access) error {
+	private, err := a.withoutBroadGroups()
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func setPrivate(path string) error {
 		return err
 	}
 	const part = windows.DACL_SECURITY_INFORMATION | windows.PROTECTED_DACL_SECURITY_INFORMATION
-	descriptor := unsafe.Pointer(private.SecurityDescriptor)
+	descriptor := unsafe.Pointer(private)
 	succeeded, _, err := setFileSecurity.Call(uintptr(unsafe.Pointer(name)), part, uintptr(descriptor))
 	if succeeded == 0 {
 		return err
@@ -78,6 +78,19 @@ func Mkdir(path string) error {
 	if err != nil {
 		return err
 	}
+	return mkdir(path, private)
+}
+
+// MkdirIn creates a directory below dir, with the permissions of PrivateIn.
+func MkdirIn(dir, path string) error {
+	private, err := PrivateIn(dir)
+	if err != nil {
+		return err
+	}
+	return mkdir(path, private)
+}
+
+func mkdir(path string, private *windows.SecurityAttributes) error {
 	name, err := windows.UTF16PtrFromString(path)
 	if err == nil {
 		err = windows.CreateDirectory(name, private)

@@ -134,6 +134,11 @@ func TestOldestAge(t *testing.T) {
 			drain.ShardStats{State: drain.Idle},
 			time.Hour, 2 * time.Hour,
 		},
+		"has never been read": {
+			wab.Stats{BacklogRecords: 1, Faults: []wab.Fault{{Step: "read"}}},
+			drain.ShardStats{State: drain.Idle},
+			0, 0,
+		},
 		"failed": {hour, drain.ShardStats{State: drain.Failed}, time.Hour, 2 * time.Hour},
 	} {
 		if got := oldestAge(tc.w, tc.d, 200*time.Millisecond, 0); got < tc.min || got > tc.max {

@@ -4,14 +4,15 @@ import (
 	"log/slog"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/internal/system/ownfiles"
 	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
 // repairModes takes back the permissions that other users have gained on weir's files, as they do with each mount of
-// a Kubernetes volume that has an fsGroup.
-func repairModes(cfg *config.Config, log *slog.Logger) {
-	ownfiles.Tighten(log, "wab.dir", cfg.OwnFiles())
+// a Kubernetes volume that has an fsGroup. It changes nothing, and fails, if another process has the data directory.
+func repairModes(cfg *config.Config, log *slog.Logger) error {
+	return userdir.WhileLocked(cfg.WAB.Dir, func() { ownfiles.Tighten(log, "wab.dir", cfg.OwnFiles()) })
 }
 
 // warnOfClosedSocket logs a directory that keeps out the users whom socket.mode lets in.

@@ -5,10 +5,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/weir-agent/weir/internal/system/ownership"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/wab"
 )
 
 // plant creates the files of another program, which all users may change. The result checks that they still may.
@@ -51,6 +53,21 @@ func TestOtherProgramsFilesInTheDataDirectoryKeepTheirModes(t *testing.T) {
 	if log, err := startAndStop(t, dir); err != nil {
 		t.Fatalf("%v\n%s", err, log)
 	}
+}
+
+func TestAStartThatFindsTheDirectoryInUseChangesNoMode(t *testing.T) {
+	dir := t.TempDir()
+	chmod(t, dir, 0o700)
+	other, err := wab.Open(dir, wab.Options{SegmentBytes: wab.MinSegmentBytes})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	chmod(t, dir, 0o777)
+	if _, err := startAndStop(t, dir); err == nil || !strings.Contains(err.Error(), "another weir") {
+		t.Errorf("got %v", err)
+	}
+	wantMode(t, dir, 0o777)
 }
 
 // All users stand in for the team, because weir trusts a user's private group.

@@ -1,0 +1,3 @@
+package durabledir_test
+
+import _ "github.com/weir-agent/weir/internal/test/wine" // for t.TempDir
