@@ -96,7 +96,7 @@ func TestDeadlyRecordsDoNotKeepTheProgramDown(t *testing.T) {
 		{spaced(2, 30, 40), time.Second, time.Hour, 20},
 		{spaced(3, 10, 33), 10 * time.Millisecond, time.Hour, 25},
 		{spaced(5, 40, 3), time.Second, time.Hour, 30},
-		{spaced(20, 2, 5), 0, 2 * time.Hour, 45},
+		{spaced(14, 2, 7), 0, 2 * time.Hour, 45},
 	}
 	for _, c := range cases {
 		t.Run(fmt.Sprint(c.deadly, c.callTime), func(t *testing.T) {

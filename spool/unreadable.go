@@ -38,8 +38,9 @@ func (u *unreadable) add(d segfile.Damage) {
 	if u.reports == nil {
 		u.reports = map[string]segfile.Damage{}
 	}
+	_, isKnown := u.reports[d.Name()] // a segment that cannot be moved either is reported again and again
 	u.reports[d.Name()] = d
-	if isUncounted(d) {
+	if isUncounted(d) && !isKnown {
 		u.uncounted.Add(1)
 	}
 }

@@ -22,8 +22,8 @@ func CheckFolder(path string, _ bool) error {
 	case !a.ownerTrusted:
 		return fmt.Errorf("%s belongs to %s: %w; run this program as that user, or %s", path, a.owner, ErrForeign, elsewhere)
 	case a.others&writeRights != 0:
-		return fmt.Errorf("%s grants write access to a group such as Users: %w; remove it with icacls, or %s", path, ErrForeign,
-			elsewhere)
+		return fmt.Errorf("%s grants write access to a group such as Users: %w; remove it with icacls, or %s", path,
+			ErrForeign, elsewhere)
 	}
 	return nil
 }

@@ -80,7 +80,9 @@ func TestTheGoldenJournalOfAKilledRunIsRead(t *testing.T) {
 	data, err := vfs.OpenDir(dir)
 	must(t, err)
 	defer data.Close()
-	want := map[record.ID]note{{1}: {state: running, deaths: 3, loneDeaths: 1, isAlone: true, notBefore: time.UnixMilli(0)}}
+	want := map[record.ID]note{
+		{1}: {state: running, deaths: 3, loneDeaths: 1, isAlone: true, notBefore: time.UnixMilli(0)},
+	}
 	for _, wasLeftOpen := range []bool{true, false} {
 		j := openJournal(data, slog.Default())
 		if !maps.Equal(j.notes, want) || j.killers != 1 || j.wasLeftOpen != wasLeftOpen {
