@@ -2,6 +2,7 @@
 # tls.sh COMMAND...: checks that COMMAND, which connects to WEIR_SOCKET, works over TLS and fails if
 # either side does not trust the other's certificate (docs/reference/wire.md, "Over the network").
 # With EXPIRED=1, it must also name its own expired certificate as the cause.
+# With ARGUMENTS=1, it must also pass the files in TLS_CA, TLS_CERT and TLS_KEY, if set, as arguments to its client.
 set -euo pipefail
 if ! command -v openssl >/dev/null; then
 	echo "skipped: TLS (missing openssl)" >&2
@@ -23,7 +24,8 @@ for ca in ours theirs; do
 	# shellcheck disable=SC2086
 	openssl req $new -keyout "$tmp/$ca-app.key" -subj "/CN=app" 2>/dev/null |
 		openssl x509 -req -CA "$tmp/$ca.pem" -CAkey "$tmp/$ca.key" -set_serial 2 -days 2 -out "$tmp/$ca-app.pem" \
-			-extfile <(printf 'subjectAltName=DNS:localhost\nextendedKeyUsage=clientAuth,serverAuth\n') 2>/dev/null
+			-extfile <(printf '%s\n' subjectAltName=DNS:localhost,IP:127.0.0.1 \
+				extendedKeyUsage=clientAuth,serverAuth) 2>/dev/null
 done
 cat >"$tmp/weir.toml" <<END
 [listener.tls]
@@ -43,10 +45,22 @@ export WEIR_SOCKET="weir+tls://localhost:$port"
 as() { # TRUSTED_CA CLIENT_CERT_CA COMMAND...
 	WEIR_TLS_CA="$tmp/$1.pem" WEIR_TLS_CERT="$tmp/$2-app.pem" WEIR_TLS_KEY="$tmp/$2-app.key" "${@:3}"
 }
+by_argument() { # the same, and the variables say the opposite
+	local opposite=ours
+	[ "$1 $2" != "ours ours" ] || opposite=theirs
+	TLS_CA="$tmp/$1.pem" TLS_CERT="$tmp/$2-app.pem" TLS_KEY="$tmp/$2-app.key" as $opposite $opposite "${@:3}"
+}
 as ours ours "$@"
-for who in "ours theirs" "theirs ours"; do
+# Node 20 only warns about an address as the server's name, which later versions reject.
+WEIR_SOCKET="weir+tls://127.0.0.1:$port" NODE_OPTIONS=--throw-deprecation as ours ours "$@"
+untrusted=("as ours theirs" "as theirs ours")
+if [ "${ARGUMENTS:-}" = 1 ]; then
+	by_argument ours ours "$@"
+	untrusted+=("by_argument ours theirs" "by_argument theirs ours")
+fi
+for who in "${untrusted[@]}"; do
 	# shellcheck disable=SC2086
-	if as $who "$@" >"$tmp/out" 2>&1; then
+	if $who "$@" >"$tmp/out" 2>&1; then
 		echo "TLS: connected despite an untrusted certificate ($who)" >&2
 		exit 1
 	fi

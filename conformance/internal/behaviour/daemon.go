@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
@@ -22,6 +23,7 @@ type daemon struct {
 	released chan struct{} // closed to send the reply to "late"
 	release  func()
 	wg       sync.WaitGroup
+	commits  atomic.Int64 // the delays of a slow daemon
 
 	mu         sync.Mutex
 	listener   net.Listener // nil while stopped
@@ -116,6 +118,7 @@ func (d *daemon) serve(conn net.Conn) {
 			<-d.released
 		}
 		if slow && waited && heard {
+			d.commits.Add(1)
 			time.Sleep(slowDelay)
 		}
 		reply, open := d.store(r)

@@ -60,6 +60,7 @@ type run struct {
 	out     *bufio.Reader
 	stderr  bytes.Buffer
 	command []string // the latest one
+	unsent  []string // the records that the driver has reported as certainly not stored
 }
 
 func play(ctx context.Context, script string, command []string) error {
@@ -91,10 +92,21 @@ func play(ctx context.Context, script string, command []string) error {
 	}
 	cancel()
 	_ = r.wait() // the driver was just killed
+	err = errors.Join(err, r.checkUnsent())
 	if err != nil && r.stderr.Len() > 0 {
 		return fmt.Errorf("%w; standard error: %.1000q", err, r.stderr.String())
 	}
 	return err
+}
+
+// checkUnsent fails if the daemon has stored a record that was reported as unsent.
+func (r *run) checkUnsent() error {
+	for _, text := range r.unsent {
+		if slices.Contains(r.daemon.records(), text) {
+			return fmt.Errorf("%q was reported as unsent, and is stored", text)
+		}
+	}
+	return nil
 }
 
 func (r *run) launch(ctx context.Context, command []string) error {
@@ -138,6 +150,11 @@ func (r *run) step(ctx context.Context, step string) error {
 	case "nacked":
 		n, _ := strconv.Atoi(argument) // digits
 		return d.await(ctx, func() bool { return d.nacks >= n })
+	case "commits-below":
+		limit, _ := strconv.Atoi(argument) // digits
+		if n := d.commits.Load(); n >= int64(limit) {
+			return fmt.Errorf("the records took %d commits", n)
+		}
 	case "holds":
 		if got := strings.Join(d.records(), " "); got != argument {
 			return fmt.Errorf("the daemon holds %q", got)
@@ -189,6 +206,9 @@ func (r *run) drive(ctx context.Context, step string) error {
 		text, acked := strings.CutSuffix(word, "=acked")
 		if word == "acked" {
 			text, acked = r.command[len(r.command)-1], true
+		}
+		if word == "unsent" {
+			r.unsent = append(r.unsent, r.command[len(r.command)-1])
 		}
 		if acked && !slices.Contains(r.daemon.records(), text) {
 			return fmt.Errorf("false ack: %q is not stored", text)

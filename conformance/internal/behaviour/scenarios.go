@@ -14,6 +14,11 @@
 //	send TEXT        send a record with the producer, or answer "fenced"
 //	position NAME    name the producer, and answer "LAST @POSITION REFUSED LAST-REFUSED", or "refused"
 //	send-at TEXT POS send a record with a position
+//	handler MS       create a producer for request handlers, with a backoff of an hour if that can be set; close
+//	                 waits for MS
+//	call MS TEXT     push a record with that producer and that timeout, and answer acked, refused, unsent (certainly
+//	                 not stored) or unknown
+//	calls N          push "event 1" to "event N" from N threads or tasks, and answer "ok" if all are acked
 //	simple MS        create a producer for records without a callback
 //	add TEXT         send such a record
 //	check, close     flush or close that producer; if that fails, print why on standard error, and answer "failed"
@@ -66,16 +71,19 @@ import (
 //	mentioned TEXT     the same, at least once; SOCKET stands for the path
 //	stored N           events 1 to N are stored, each once
 //	accounted N        the events of 1 to N that are not stored are counted on standard error
+//	commits-below N    the daemon has delayed a reply, as for a sync, fewer than N times
 //	kill               kill the driver
 //
-// In every scenario, a record that is reported as acked must be stored. What the daemon does with a
-// record depends on its text: see daemon.answerLocked.
+// In every scenario, a record that is reported as acked must be stored, and one that is reported as
+// unsent must never be. What the daemon does with a record depends on its text: see daemon.answerLocked.
 type scenario struct{ name, script string }
 
 // Timeouts that a scenario does not test are a minute, so that a starved machine changes nothing.
 const (
 	client   = "client 60000; "
 	producer = "producer 60000; "
+	handler  = "handler 60000; "
+	call     = "call 60000 "
 	simple   = "simple 60000; "
 	logger   = "logger 8388608 60000; "
 	// down is a logger without a daemon, which gives up quickly.
@@ -144,6 +152,26 @@ func scenarios() []scenario {
 		{"producer/position-old-daemon", "counts-only; " + producer + "position n -> refused; resume n 0 -> 0; " +
 			"send a; flush -> a=acked"},
 		{"producer/resume-retries", producer + "position hangup -> 0 @ 0 0; " + producer + "position nack -> 0 @ 0 0"},
+
+		{"push/replies", handler + call + "a -> acked; " + call + "nack -> acked; " + call + "refuse -> refused; " +
+			call + "hangup -> acked; " + call + "garbage -> acked; holds a nack hangup garbage"},
+		{"push/shares-commits", handler + "slow; calls 30; commits-below 30; kill; stored 30"},
+		{"push/more-callers-than-room", handler + "stop; calls 600 &; outage; -> ok; kill; stored 600"},
+		{"push/lost-ack", handler + "lose; " + call + "a -> acked; holds a"},
+		{"push/restart", handler + call + "a -> acked; stop; " + call + "b &; outage; -> acked; holds a b"},
+		{"push/restart-in-flight", handler + call + "late &; arrived late; stop; outage; -> acked; holds late"},
+		{"push/no-daemon", "stop; " + handler + "call 200 a -> unsent; start; " + call + "b -> acked; holds b"},
+		{"push/no-retry", "env WEIR_CONNECT_RETRY=0; stop; " + handler + "call 600000 a -> unsent; start; " +
+			"call 600000 b -> acked; holds b"},
+		// On a starved machine, a short timeout can pass before the record is sent.
+		{"push/late-reply", handler + "call 500 late -> unknown|unsent; release; " + call + "a -> acked"},
+		{"push/full-disk", "full; " + handler + "call 300 a -> unknown|unsent; well; " + call + "b -> acked"},
+		{"push/old-daemon", "old; " + handler + call + "a -> acked; lose; " + call + "b -> unknown; holds a b"},
+		{"push/after-send", handler + "send a; " + call + "b -> acked; send c; flush -> a=acked c=acked; holds a b c"},
+		{"push/named", handler + "resume n 0 -> 0; stop; call 200 a -> unsent; start; " +
+			call + "b -> acked; " + handler + "resume n 0 -> 1; holds b"},
+		{"push/fenced", handler + "resume n 0 -> 0; claim n; " + call + "a -> unknown; call 600000 b -> unsent"},
+		{"push/closed", handler + call + "a -> acked; close; call 600000 b -> unsent"},
 
 		{"producer/simple", simple + "add a; add nack; check; holds a nack; add b; close; holds a nack b"},
 		{"producer/simple-refusal", simple + "add a; add refuse; check -> failed; add b; check; close -> failed; " +
