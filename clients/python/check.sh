@@ -20,6 +20,7 @@ echo "conformance vectors, Python:"
 "${conformance[@]}" run -strict -- "$PWD/.venv/bin/python" "$PWD/tests/codec_lines.py"
 .venv/bin/python -m pytest
 "${conformance[@]}" client -strict -- .venv/bin/python tests/driver.py
-"${conformance[@]}" client -run '^(client|producer)/' -- .venv/bin/python tests/driver.py asyncio
+"${conformance[@]}" client -run '^(client|producer|push)/' -- .venv/bin/python tests/driver.py asyncio
 ../foreign.sh .venv/bin/python -c 'import weir; weir.Client().health()'
-EXPIRED=1 ../tls.sh .venv/bin/python tests/health.py
+EXPIRED=1 ARGUMENTS=1 ../tls.sh .venv/bin/python tests/health.py
+../tls.sh .venv/bin/python tests/like_windows.py

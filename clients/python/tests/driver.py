@@ -5,6 +5,7 @@ With "once NAME COUNT", it is the program for `make once`.
 
 import asyncio
 import atexit
+import concurrent.futures
 import logging
 import logging.config
 import multiprocessing
@@ -54,6 +55,24 @@ class Driver:
     def simple(self, ms):
         self.producer(ms)
         self.close_seconds = int(ms) / 1000
+
+    def handler(self, ms):
+        self.the_producer = (weir.AsyncProducer if AIO else weir.Producer)(min_backoff=3600, max_backoff=3600)
+        self.close_seconds = int(ms) / 1000
+
+    def call(self, ms, text):
+        try:
+            result(self.the_producer.push(text, int(ms) / 1000))
+        except weir.RefusedError:
+            return "refused"
+        except weir.WeirError as error:
+            return "unknown" if error.may_be_stored else "unsent"
+        return "acked"
+
+    def calls(self, count):
+        with concurrent.futures.ThreadPoolExecutor(int(count)) as pool:
+            states = set(pool.map(lambda n: self.call(60000, f"event {n + 1}"), range(int(count))))
+        return "ok" if states == {"acked"} else " ".join(states)
 
     def add(self, text):
         result(self.the_producer.send(text))
@@ -108,11 +127,7 @@ class Driver:
             return "skip"
         child = os.fork()
         if child == 0:
-            try:
-                self.send(text)
-            except weir.ClosedError:  # a child needs its own producer
-                self.producer(60000)
-                self.send(text)
+            self.send(text)
             os._exit(self.flush() != f"{text}=acked")
         return "unknown" if os.waitpid(child, 0)[1] else "acked"
 

@@ -41,7 +41,7 @@ def test_a_client_serves_one_loop_after_another(daemon):
 def test_a_tls_connect_does_not_run_on_the_loop(daemon, monkeypatch):
     threads = []
 
-    def connect(_):
+    def connect(*_):
         threads.append(threading.current_thread())
         sock = socket.socket(socket.AF_UNIX)
         sock.connect(daemon.socket)

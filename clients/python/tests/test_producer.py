@@ -462,8 +462,9 @@ def test_threads_share_a_producer() -> None:
         assert server.connections == 1
 
 
-def test_another_process_is_refused(make: Make, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_named_producer_refuses_another_process(make: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     producer, tally = make("/nowhere"), Tally()
+    getattr(producer, "inner", producer)._pipeline._writer.resume("name", 0, 0)
     with monkeypatch.context() as patch:
         patch.setattr(os, "getpid", lambda: 1)
         with pytest.raises(ClosedError):
@@ -485,7 +486,7 @@ def test_errors_are_weir_errors() -> None:
     import weir
 
     kinds = [getattr(weir, name) for name in weir.__all__ if name.endswith("Error")]
-    assert len(kinds) == 12 and all(issubclass(kind, WeirError) for kind in kinds)
+    assert len(kinds) == 13 and all(issubclass(kind, WeirError) for kind in kinds)
 
 
 def test_close_rejects_every_blocked_async_sender() -> None:

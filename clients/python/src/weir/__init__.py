@@ -2,7 +2,7 @@
 
 Client sends one frame at a time and waits for the reply. Producer keeps many records in flight on
 one connection, reconnects automatically, and reports each record's outcome. AsyncClient and
-AsyncProducer are their asyncio equivalents.
+AsyncProducer are their asyncio equivalents. A request handler calls the push of a shared producer.
 
 A producer resends by itself, and weir stores each of its records once. A record in state UNKNOWN may
 or may not be stored. A connection is never reused after an error or a timeout, because a late reply
@@ -17,6 +17,7 @@ from .errors import (
     ConnectError,
     FencedError,
     NotAckedError,
+    NotSentError,
     Outcome,
     ProtocolError,
     RefusedError,
@@ -46,6 +47,7 @@ __all__ = [
     "Durability",
     "FencedError",
     "NotAckedError",
+    "NotSentError",
     "Outcome",
     "Producer",
     "ProtocolError",

@@ -39,4 +39,5 @@ def _run() -> None:
 
 
 atexit.register(_run)
-os.register_at_fork(after_in_child=exiting.clear)
+if hasattr(os, "register_at_fork"):  # Windows has no fork
+    os.register_at_fork(after_in_child=exiting.clear)

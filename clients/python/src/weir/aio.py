@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import functools
 import os
 import random
-import select
 import socket
+import ssl
 import time
 from types import TracebackType
 from typing import Callable, List, Optional, Sequence, Type
 
-from . import _exit, codec, exchange, tls
+from . import _exit, _poll, codec, exchange, tls
 from ._failures import Failures
+from ._pushes import RECONNECT_SECONDS, Push, seconds_of
+from ._timeouts import Timeouts, finish
+from ._watcher import Watcher
 from ._writer import POSITION, ask_again_after, complain
 from .codec import Coordinate, Durability
 from .errors import (
@@ -35,11 +40,11 @@ from .producer import DEFAULT_IN_FLIGHT, DEFAULT_IN_FLIGHT_BYTES, MAX_BACKOFF_SE
 from .session import Session
 
 
-async def _connect(path: str) -> socket.socket:
+async def _connect(path: str, ssl_context: ssl.SSLContext | None) -> socket.socket:
     """Connect once. A TLS handshake blocks, so it runs in the loop's executor."""
     if not path.startswith(tls.SCHEME):
         return connect(path)
-    pending = asyncio.get_running_loop().run_in_executor(None, connect, path)
+    pending = asyncio.get_running_loop().run_in_executor(None, connect, path, ssl_context)
     try:
         return await asyncio.shield(pending)
     except asyncio.CancelledError:
@@ -60,14 +65,15 @@ class _Link:
         self._loop = asyncio.get_running_loop()
         self._replies = ReplyBuffer()
         self._pid = os.getpid()
-        self._readable = select.poll()
-        self._readable.register(self._sock, select.POLLIN)
+        self._readable = _poll.poller()
+        self._readable.register(self._sock, _poll.POLLIN)
 
     def close(self) -> None:
         """Close this process's descriptor. Forked processes keep theirs."""
         if self._pid == os.getpid() and not self._loop.is_closed():
-            self._loop.remove_reader(self._sock)
-            self._loop.remove_writer(self._sock)
+            with contextlib.suppress(NotImplementedError):  # the default loop of Windows watches no sockets
+                self._loop.remove_reader(self._sock)
+                self._loop.remove_writer(self._sock)
         self._sock.close()
 
     def reusable(self) -> bool:
@@ -110,8 +116,15 @@ class AsyncClient:
     Canceling a call drops the connection and leaves its record UNKNOWN.
     """
 
-    def __init__(self, path: Optional[str] = None, *, timeout: float = DEFAULT_TIMEOUT_SECONDS) -> None:
+    def __init__(
+        self,
+        path: Optional[str] = None,
+        *,
+        timeout: float = DEFAULT_TIMEOUT_SECONDS,
+        ssl_context: ssl.SSLContext | None = None,
+    ) -> None:
         self._path = exchange.socket_path(path)
+        self._ssl_context = ssl_context
         self._timeout = timeout
         self._lock: Optional[asyncio.Lock] = None  # created lazily, in the running loop
         self._owner: object = None  # the process and the loop of _lock and _link
@@ -173,7 +186,7 @@ class AsyncClient:
                     if self._closed:
                         raise ClosedError("the client is closed")
                     try:
-                        self._link = _Link(await _connect(self._path))
+                        self._link = _Link(await _connect(self._path, self._ssl_context))
                     except ConnectError as error:
                         expired = error
                         await asyncio.sleep(exchange._retry_pause(error, deadline))
@@ -204,7 +217,7 @@ class AsyncClient:
 class AsyncProducer:
     """The asyncio version of Producer, which documents the arguments.
 
-    Create and use it in one event loop, which also runs the callbacks. Records sent in the same
+    Use it in one event loop, which also runs the callbacks. Records sent in the same
     loop iteration are written together. Close it before the loop ends: after that it can only report
     on standard error what was not acked.
     """
@@ -219,19 +232,29 @@ class AsyncProducer:
         min_backoff: float = MIN_BACKOFF_SECONDS,
         max_backoff: float = MAX_BACKOFF_SECONDS,
         jitter: Callable[[], float] = random.random,
+        ssl_context: ssl.SSLContext | None = None,
     ) -> None:
         self._path = exchange.socket_path(path)
+        self._ssl_context = ssl_context
+        self._in_flight = in_flight
+        self._in_flight_bytes = in_flight_bytes
         self._timeout = timeout
         self._backoff = Backoff(min_backoff, max_backoff, jitter)
-        self._pipeline = Pipeline(in_flight, in_flight_bytes, timeout)
+        self._closed = False
+        self._start()
+
+    def _start(self) -> None:
+        """Create the state that belongs to one process."""
+        self._pipeline = Pipeline(self._in_flight, self._in_flight_bytes, self._timeout)
         self._failures = Failures(self._path)
         self._pid = os.getpid()
-        self._closed = False
+        self._timeouts = Timeouts()  # of the pushes
         self._session: Optional[Session] = None
-        self._writer = False  # the loop watches for writability
+        self._watcher: Watcher | None = None  # of the session's socket
         self._lock: Optional[asyncio.Lock] = None  # keeps blocked senders in order
         self._changed: Optional[asyncio.Future[None]] = None  # done when there are new outcomes
         self._pumping: Optional[asyncio.Handle] = None  # the scheduled _pump call
+        self._retry_at = 0.0  # the loop's time for that call, if it follows a backoff
         self._watching: Optional[asyncio.TimerHandle] = None  # the scheduled _watch call
         self._dialing: Optional[asyncio.Task[None]] = None  # the TLS connect in progress
 
@@ -246,7 +269,7 @@ class AsyncProducer:
     async def _resume(self, name: str, at_least: int, flags: int) -> Standing:
         self._check()
         writer, deadline = self._pipeline._writer, time.monotonic() + self._timeout
-        async with AsyncClient(self._path, timeout=self._timeout) as client:
+        async with AsyncClient(self._path, timeout=self._timeout, ssl_context=self._ssl_context) as client:
             while True:
                 try:
                     at = await client._call(writer.question(name, at_least, flags))
@@ -255,6 +278,33 @@ class AsyncProducer:
                     await asyncio.sleep(ask_again_after(error, deadline))
         writer.resume(name, at.last, flags)
         return at
+
+    async def push(
+        self, payload: Payload, timeout: float | None = None, *, durability: Durability = Durability.DURABLE
+    ) -> None:
+        """See Producer.push. Canceling the call withdraws the record, unless it has been sent."""
+        seconds = seconds_of(timeout, self._timeout)
+        frame = exchange.push_frame(payload, durability)
+        self._check()
+        loop = asyncio.get_running_loop()
+        ended: asyncio.Future[None] = loop.create_future()
+        push = Push(frame, functools.partial(finish, ended))
+        pushes = self._pipeline._pushes
+        pushes.add(push)
+        self._timeouts.start(ended, seconds)
+        if self._pumping is None:
+            self._pumping = loop.call_soon(self._pump)
+        elif self._session is None and self._retry_at > loop.time() + RECONNECT_SECONDS:
+            self._schedule_retry(0.0)
+        try:
+            await ended
+            pushes.conclude(push, seconds, self._pipeline._trouble)
+        finally:
+            self._timeouts.cancel(ended)
+            if not push.done:
+                pushes.remove(push)
+            if self._changed is not None:  # flush or close may be waiting for this push
+                self._notify()
 
     async def send(
         self,
@@ -295,6 +345,7 @@ class AsyncProducer:
 
     async def flush(self) -> None:
         """Wait until every accepted record has an outcome. Raise as Producer.flush does."""
+        self._leave_parent()
         await self._await_outcomes()
         self._failures.raise_new()
 
@@ -304,7 +355,7 @@ class AsyncProducer:
             complain(error.args[0])
 
     async def _await_outcomes(self) -> None:
-        while self._pipeline and not self._closed:
+        while (self._pipeline or self._pipeline._pushes) and not self._closed:
             await self._change()
 
     async def close(self, timeout: Optional[float] = DEFAULT_TIMEOUT_SECONDS) -> None:
@@ -315,6 +366,8 @@ class AsyncProducer:
 
         Raise NotAckedError if any record without a callback was not acked.
         """
+        self._leave_parent()
+        self._pipeline._pushes.shut = True
         try:
             await asyncio.wait_for(self._await_outcomes(), timeout)
         except asyncio.TimeoutError:
@@ -324,6 +377,7 @@ class AsyncProducer:
             self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
             why = self._pipeline._explain("the producer was closed before the record was written")
             self._pipeline.abandon(ClosedError(why))
+            self._pipeline._pushes.reject(ClosedError, self._pipeline._explain("the producer was closed"))
             for handle in (self._pumping, self._watching, self._dialing):
                 if handle is not None:
                     handle.cancel()
@@ -347,7 +401,16 @@ class AsyncProducer:
                 raise
             complain(failure.args[0])  # it must not hide the exception that ends the block
 
+    def _leave_parent(self) -> None:
+        """Start afresh in a forked child, unless the producer has a name. The parent's loop is left alone."""
+        if self._pid == os.getpid() or self._pipeline._writer.name:
+            return
+        if self._session is not None:
+            self._session.sock.close()  # the parent keeps its own descriptor
+        self._start()
+
     def _check(self) -> None:
+        self._leave_parent()
         if self._closed or self._pid != os.getpid():
             raise ClosedError("the producer is closed or belongs to another process")
 
@@ -377,7 +440,7 @@ class AsyncProducer:
 
     async def _dial(self) -> None:
         try:
-            self._open_session(await _connect(self._path))
+            self._open_session(await _connect(self._path, self._ssl_context))
         except ConnectError as error:
             self._pipeline._unreachable(error)
             self._schedule_retry(self._backoff.after(progressed=False))
@@ -391,27 +454,26 @@ class AsyncProducer:
             self._pipeline._unreachable(error)
             self._schedule_retry(self._backoff.after(progressed=False))
             return
-        asyncio.get_running_loop().add_reader(self._session.sock, self._read)
+        self._watcher = Watcher(self._session.sock, self._read, self._write)
         self._write()
 
     def _schedule_retry(self, pause: float) -> None:
         if self._pumping is not None:
             self._pumping.cancel()
-        self._pumping = asyncio.get_running_loop().call_later(pause, self._pump)
+        if self._pipeline._has_pushes:
+            pause = min(pause, RECONNECT_SECONDS)
+        loop = asyncio.get_running_loop()
+        self._retry_at = loop.time() + pause
+        self._pumping = loop.call_later(pause, self._pump)
 
     def _write(self) -> None:
         session = self._session
-        assert session is not None
+        assert session is not None and self._watcher is not None
         error = session.write()
         if error is not None:
             self._close_session(error)
             return
-        if session.blocked != self._writer:
-            self._writer = session.blocked
-            if self._writer:
-                asyncio.get_running_loop().add_writer(session.sock, self._write)
-            else:
-                asyncio.get_running_loop().remove_writer(session.sock)
+        self._watcher.watch_writing(session.blocked)
         if self._watching is None and self._pipeline.in_flight:
             self._watching = asyncio.get_running_loop().call_later(self._timeout, self._watch)
 
@@ -420,6 +482,8 @@ class AsyncProducer:
         error = self._session.read()
         if error is not None:
             self._close_session(error)
+        elif self._pipeline._pushes and self._pumping is None:  # the replies have made room for them
+            self._pumping = asyncio.get_running_loop().call_soon(self._pump)
         self._notify()
 
     def _watch(self) -> None:
@@ -436,10 +500,8 @@ class AsyncProducer:
     def _close_session(self, error: WeirError) -> None:
         if self._session is None:
             return
-        loop = asyncio.get_running_loop()
-        loop.remove_reader(self._session.sock)
-        loop.remove_writer(self._session.sock)
-        self._writer = False
+        assert self._watcher is not None
+        self._watcher.close()
         progressed = self._session.end(error)
         self._session = None
         self._schedule_retry(self._backoff.after(progressed))

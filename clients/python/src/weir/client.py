@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import ssl
 import threading
 import time
 from types import TracebackType
@@ -38,10 +39,20 @@ class Client:
 
     path is the daemon's socket; it defaults to WEIR_SOCKET, or else weir-data/weir.sock. timeout
     bounds each call, in seconds. The client is thread-safe; calls are serialized.
+
+    For a path of the form weir+tls://HOST:PORT, ssl_context replaces the WEIR_TLS variables. It must
+    hold the client's certificate.
     """
 
-    def __init__(self, path: Optional[str] = None, *, timeout: float = DEFAULT_TIMEOUT_SECONDS) -> None:
+    def __init__(
+        self,
+        path: Optional[str] = None,
+        *,
+        timeout: float = DEFAULT_TIMEOUT_SECONDS,
+        ssl_context: ssl.SSLContext | None = None,
+    ) -> None:
         self._path = exchange.socket_path(path)
+        self._ssl_context = ssl_context
         self._timeout = timeout
         self._slot = _Slot()
         self._patient = True  # retry connecting
@@ -140,7 +151,7 @@ class Client:
     def _connect(self, deadline: float) -> Link:
         while not self._closed:
             try:
-                return Link(self._path)
+                return Link(self._path, self._ssl_context)
             except ConnectError as error:
                 time.sleep(exchange._retry_pause(error, deadline if self._patient else 0))
         raise ClosedError("the client is closed")
@@ -148,7 +159,7 @@ class Client:
     def _reachable(self) -> bool:
         """Connect once, before any call, and report whether that worked."""
         try:
-            self._own_slot().link = Link(self._path)
+            self._own_slot().link = Link(self._path, self._ssl_context)
         except ConnectError:
             return False
         return True

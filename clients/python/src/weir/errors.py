@@ -25,6 +25,9 @@ class WeirError(Exception):
     state = State.UNKNOWN
     """The state of the records in the failed call."""
 
+    may_be_stored = True
+    """False if the record is certainly not stored, and never will be unless it is pushed again."""
+
     def __str__(self) -> str:
         return "weir: " + super().__str__()
 
@@ -36,6 +39,7 @@ class RefusedError(WeirError):
     """
 
     state = State.REFUSED
+    may_be_stored = False
 
     def __init__(self, reason: int, text: str = "") -> None:
         self.reason = reason
@@ -73,6 +77,14 @@ class TransientError(WeirError):
 class ConnectError(TransientError):
     """Connecting failed. Nothing was sent."""
 
+    may_be_stored = False
+
+
+class NotSentError(TransientError):
+    """A producer's push ended before its record was sent. Pushing it again cannot store it twice."""
+
+    may_be_stored = False
+
 
 class UnknownOutcomeError(WeirError):
     """The request got no valid reply. The connection was dropped; the next call reconnects."""
@@ -108,6 +120,8 @@ class FencedError(UnknownOutcomeError):
 
 class ClosedError(WeirError):
     """The client or producer is closed; the record was not sent."""
+
+    may_be_stored = False
 
 
 class Outcome(NamedTuple):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import socket
+import ssl
 import stat
 import struct
 import time
@@ -38,10 +39,14 @@ def socket_path(path: Optional[str]) -> str:
     return path or os.environ.get("WEIR_SOCKET") or DEFAULT_SOCKET
 
 
-def connect(path: str) -> socket.socket:
+def connect(path: str, ssl_context: ssl.SSLContext | None = None) -> socket.socket:
     """Return a connected non-blocking socket. Connecting blocks only for TLS."""
     if path.startswith(tls.SCHEME):
-        return tls.connect(path)
+        return tls.connect(path, ssl_context)
+    if not hasattr(socket, "AF_UNIX"):
+        raise ConnectError(
+            f"connect to {path}: Python has no Unix sockets on Windows; use an address of the form {tls.SCHEME}HOST:PORT"
+        )
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         sock.setblocking(False)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
-import select
 import socket
+import ssl
 import time
 
+from . import _poll
 from .errors import ProtocolError, RefusedError, TimedOutError, UnknownOutcomeError, UnknownReasonError
 from .exchange import ReplyBuffer, Request, T, connect
 
@@ -18,14 +19,14 @@ SEND_FLAGS = getattr(socket, "MSG_NOSIGNAL", 0)
 class Link:
     """A connection with one frame in flight. Close it after any error except TransientError."""
 
-    def __init__(self, path: str) -> None:
-        self._sock = connect(path)
+    def __init__(self, path: str, ssl_context: ssl.SSLContext | None = None) -> None:
+        self._sock = connect(path, ssl_context)
         self._replies = ReplyBuffer()
         self._pid = os.getpid()
-        self._readable = select.poll()
-        self._readable.register(self._sock, select.POLLIN)
-        self._writable = select.poll()
-        self._writable.register(self._sock, select.POLLOUT)
+        self._readable = _poll.poller()
+        self._readable.register(self._sock, _poll.POLLIN)
+        self._writable = _poll.poller()
+        self._writable.register(self._sock, _poll.POLLOUT)
 
     def close(self) -> None:
         """Close this process's descriptor. Forked processes keep theirs."""
@@ -82,7 +83,7 @@ class Link:
                 return payload
 
 
-def _wait(poller: select.poll, deadline: float) -> None:
+def _wait(poller: _poll.Poller, deadline: float) -> None:
     left = deadline - time.monotonic()
     if left <= 0 or not poller.poll(left * 1000):
         raise TimedOutError("timed out waiting for a reply")

@@ -11,10 +11,12 @@ import time
 from collections import deque
 from typing import Callable, Deque, List, NamedTuple, Optional
 
+from ._pushes import Push, Pushes
 from ._writer import OLDEST, RESENT, Writer, complain, encode
 from .codec import HEADER_BYTES, TRAILER_BYTES, MessageType, Reason
 from .errors import (
     FencedError,
+    NotSentError,
     Outcome,
     ProtocolError,
     RefusedError,
@@ -76,6 +78,8 @@ class Pipeline:
         self._resend = resend
         self._writer = Writer()
         self._records: Deque[_Record] = deque()
+        self._pushes = Pushes()
+        self._last_push = 0  # the number of the latest record that came from _pushes
         self._bytes = 0
         self._batch_records = _BATCH_RECORDS  # lowered when the daemon refuses a batch
         self._oversized = 0  # the number of a record that may fit only a plain Push
@@ -99,8 +103,26 @@ class Pipeline:
 
     @property
     def waiting(self) -> bool:
-        """Whether any record is queued."""
-        return bool(self._records) and (not self._flights or self._records[-1].number > self._flights[-1].last)
+        """Whether any record is queued, or a push has room to be."""
+        if self._records and (not self._flights or self._records[-1].number > self._flights[-1].last):
+            return True
+        return self._next_push() is not None
+
+    def _next_push(self) -> Push | None:
+        """Return the oldest waiting push if it fits. Pushes have twice the room, so that sends cannot starve them."""
+        push = self._pushes.first()
+        if push is None or not self._records:
+            return push
+        fits = len(self._records) < 2 * self._max_records and self._bytes + len(push.frame) <= 2 * self._max_bytes
+        return push if fits else None
+
+    @property
+    def _has_pushes(self) -> bool:
+        """Whether the record of a push has no outcome yet. Any thread may ask."""
+        try:
+            return bool(self._pushes) or self._records[0].number <= self._last_push
+        except IndexError:
+            return False
 
     @property
     def in_flight(self) -> int:
@@ -123,8 +145,19 @@ class Pipeline:
         self._records.append(_Record(frame, report, self._writer.last, position))
         self._bytes += len(frame)
 
+    def _admit_pushes(self) -> None:
+        """Add the records of the waiting pushes, as far as there is room."""
+        if self._fenced is not None:
+            self._pushes.reject(NotSentError, self._fenced.args[0])
+            return
+        while (push := self._next_push()) is not None:
+            if self._pushes.remove(push):
+                self.add(push.frame, push.report)
+                self._last_push = self._writer.last
+
     def next_chunk(self) -> bytes:
         """Return the next frames to write, if any, and mark their records as in flight."""
+        self._admit_pushes()
         run: List[_Record] = []
         size = 0
         for record in itertools.islice(self._records, self._in_flight, self._in_flight + self._batch_records):
@@ -241,6 +274,7 @@ class Pipeline:
         """Note that connecting failed."""
         self._failing_since, self._writer.old = None, False
         self._trouble = error
+        self._pushes.unreachable(error)
         self._failed_connects += 1
         if self._failed_connects == _WARN_AFTER:
             complain(self._explain("records are waiting in memory"))

@@ -7,14 +7,15 @@ import math
 import os
 import queue
 import random
-import select
+import ssl
 import threading
 import time
 from types import TracebackType
 from typing import Any, Callable, Optional, Type
 
-from . import _exit, exchange
+from . import _exit, _poll, exchange
 from ._failures import Failures
+from ._pushes import RECONNECT_SECONDS, Push, seconds_of
 from ._writer import POSITION, ask_again_after, complain
 from .client import Client
 from .codec import Durability
@@ -31,6 +32,11 @@ MAX_BACKOFF_SECONDS = 5.0
 _SLICE_SECONDS = 0.05  # maximum length of one wait, so that close is noticed
 _EXIT_SECONDS = 5.0  # how long the end of the process waits for a daemon that is down
 _EAGER_RECORDS = 64  # write without lingering once this many records are queued
+_PUSH_LINGER_SECONDS = 0.002  # how long a push waits for the reply to earlier records before it is written too
+
+# One lock for each process id, under which a forked child restarts its producers. Any other lock that the
+# child inherits may be held by a thread that it lacks.
+_fork_locks: dict[int, threading.Lock] = {}
 
 
 class Producer:
@@ -48,9 +54,12 @@ class Producer:
     If an exception such as KeyboardInterrupt interrupts the I/O, the connection is dropped and the
     producer stays usable. A callback that is interrupted as it is called is not called again.
 
-    path is as for Client. timeout is the reply timeout for the oldest record in flight. send blocks
-    once in_flight records or in_flight_bytes bytes are unsettled. linger is how long a record waits
-    for others before it is written. Times are in seconds. jitter returns a number in [0, 1).
+    In a forked child, a producer without a name starts afresh, and leaves the parent's records to the parent.
+
+    path and ssl_context are as for Client. timeout is the reply timeout for the oldest record in
+    flight. send blocks once in_flight records or in_flight_bytes bytes are unsettled. linger is how
+    long a record of send waits for others before it is written. Times are in seconds. jitter returns a
+    number in [0, 1).
     """
 
     def __init__(
@@ -64,34 +73,42 @@ class Producer:
         min_backoff: float = MIN_BACKOFF_SECONDS,
         max_backoff: float = MAX_BACKOFF_SECONDS,
         jitter: Callable[[], float] = random.random,
+        ssl_context: ssl.SSLContext | None = None,
     ) -> None:
         self._path = exchange.socket_path(path)
+        self._ssl_context = ssl_context
+        self._in_flight = in_flight
+        self._in_flight_bytes = in_flight_bytes
         self._linger = linger
         self._timeout = timeout
         self._backoff = Backoff(min_backoff, max_backoff, jitter)
-        self._pid = os.getpid()
+        self._start()
+
+    def _start(self) -> None:
+        """Create the state that belongs to one process."""
         # Guarded by _lock.
         self._lock: Any = threading.RLock()  # the stubs omit _is_owned
-        self._pipeline = Pipeline(in_flight, in_flight_bytes, timeout)
+        self._pipeline = Pipeline(self._in_flight, self._in_flight_bytes, self._timeout)
         self._failures = Failures(self._path)
         self._stalled = False  # a flush at exit has timed out
-        self._eager = min(_EAGER_RECORDS, max(1, in_flight))
+        self._eager = min(_EAGER_RECORDS, max(1, self._in_flight))
         self._unwritten = 0  # records that were added since the last write
         self._busy = False  # a callback may be running
         self._awake = False  # the background thread runs until the pipeline is empty
         self._closed = False
         self._session: Optional[Session] = None
-        self._poller = select.poll()
+        self._poller = _poll.poller()
         self._retry_at = 0.0  # time of the next connection attempt
+        self._failed_at = 0.0  # when the last connection or attempt ended
         # Read and set without the lock.
         self._closing = False
         self._ended = False
         # Signals to the background thread. An interrupted Event.set could leave its lock held.
         self._wake: queue.SimpleQueue[None] = queue.SimpleQueue()
-        self._stop: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._thread = threading.Thread(target=self._run, name="weir-producer", daemon=True)
         self._thread.start()
         _exit.register(self._at_exit)
+        self._pid = os.getpid()  # last, because other threads take it to mean that the state is ready
 
     def resume_position(self, name: str) -> Standing:
         """Like resume, but let send store positions, and return the latest one that weir has.
@@ -112,7 +129,7 @@ class Producer:
     def _resume(self, name: str, at_least: int, flags: int) -> Standing:
         self._check_process()
         writer, deadline = self._pipeline._writer, _until(self._timeout)
-        with Client(self._path, timeout=self._timeout) as client:
+        with Client(self._path, timeout=self._timeout, ssl_context=self._ssl_context) as client:
             while True:
                 try:
                     at = client._call(writer.question(name, at_least, flags))
@@ -121,6 +138,33 @@ class Producer:
                     time.sleep(ask_again_after(error, deadline))
         self._locked(lambda _: writer.resume(name, at.last, flags), _until(None))
         return at
+
+    def push(
+        self, payload: Payload, timeout: float | None = None, *, durability: Durability = Durability.DURABLE
+    ) -> None:
+        """Store a record of 1 byte to 16 MiB, and return at its ack. Concurrent calls share a commit.
+
+        The call waits through a restart of the daemon, for at most timeout seconds, by default those of
+        the producer. It raises a WeirError, whose may_be_stored is False for RefusedError, NotSentError
+        and ClosedError, and True for UnknownOutcomeError.
+        """
+        seconds = seconds_of(timeout, self._timeout)
+        frame = exchange.push_frame(payload, durability)
+        self._check_process()
+        if self._lock._is_owned():  # this thread would wait for itself
+            raise RuntimeError("weir: a callback or a signal handler must not call its producer's push")
+        pending = threading.Lock()
+        pending.acquire()
+        push = Push(frame, pending.release)
+        pushes = self._pipeline._pushes
+        try:
+            pushes.add(push)
+            self._wake.put(None)
+            pending.acquire(timeout=min(seconds, threading.TIMEOUT_MAX))
+        except BaseException:
+            pushes.remove(push)
+            raise
+        pushes.conclude(push, seconds, self._pipeline._trouble)
 
     def send(
         self,
@@ -140,6 +184,7 @@ class Producer:
         position, of at most 255 bytes, is stored in the same write. It requires resume_position.
         """
         frame = exchange.push_frame(payload, durability)
+        self._check_process()  # a forked child has its own failures
         report = self._failures.or_count(report)
         self._locked(self._send, _until(timeout), frame, report, self._pipeline._writer.position_of(position))
         if _exit.exiting:  # called from an exit hook that runs after ours
@@ -172,7 +217,9 @@ class Producer:
         self._await_outcomes(until)
         self._failures.raise_new()
         if self._failures.used and self._pipeline:
-            raise ClosedError("the producer was closed during the flush")
+            error = ClosedError("the producer was closed during the flush")
+            error.may_be_stored = True
+            raise error
 
     def _await_outcomes(self, until: float) -> None:
         self._check()
@@ -180,6 +227,13 @@ class Producer:
             self._step(until)
             if time.monotonic() >= until and self._pipeline:
                 raise TimeoutError(self._pipeline._explain(f"weir: {len(self._pipeline)} records have no outcome yet"))
+
+    def _await_pushes_and_outcomes(self, until: float) -> None:
+        self._check()
+        self._pipeline._pushes.shut = True
+        while self._pipeline._pushes and not self._closing and time.monotonic() < until:
+            self._step(until)
+        self._await_outcomes(until)
 
     def _at_exit(self) -> None:
         if self._pid != os.getpid():
@@ -203,15 +257,16 @@ class Producer:
 
         Raise NotAckedError if any record without a callback was not acked.
         """
-        if self._pid != os.getpid() or self._ended:
+        if self._pid != os.getpid():  # a forked child has not used it, and now cannot
+            self._ended = True
+        if self._ended:
             return
         try:
-            self._locked(self._await_outcomes, _until(timeout))
+            self._locked(self._await_pushes_and_outcomes, _until(timeout))
         except (TimeoutError, ClosedError):
             pass  # the callbacks report the failure
         self._closing = True
         self._locked(self._close, _until(None))
-        self._stop.put(None)
         self._wake.put(None)
         self._ended = True
         self._thread.join()
@@ -224,6 +279,8 @@ class Producer:
         self._close_session(UnknownOutcomeError("the producer was closed before the reply arrived"))
         why = self._pipeline._explain("the producer was closed before the record was written")
         self._pipeline.abandon(ClosedError(why))
+        self._pipeline._pushes.shut = True
+        self._pipeline._pushes.reject(ClosedError, self._pipeline._explain("the producer was closed"))
         self._busy = False
 
     def __enter__(self) -> Producer:
@@ -269,8 +326,19 @@ class Producer:
 
     def _check_process(self) -> None:
         # A forked child inherits the lock in an arbitrary state and must not share the connection.
-        if self._pid != os.getpid():
-            raise ClosedError("the producer belongs to another process")
+        pid = os.getpid()
+        if self._pid == pid:
+            return
+        with _fork_locks.setdefault(pid, threading.Lock()):
+            if self._pid == pid:
+                return
+            if self._pipeline._writer.name:
+                raise ClosedError("the producer has a name, and belongs to another process")
+            if self._ended or self._closing:
+                raise ClosedError("the producer is closed")
+            if self._session is not None:
+                self._session.sock.close()  # the parent keeps its own descriptor
+            self._start()
 
     def _check(self) -> None:
         if self._closed:
@@ -284,14 +352,29 @@ class Producer:
             self._wake.get()
             idle = False
             while not idle:
-                try:
-                    return self._stop.get(timeout=max(0.0, self._linger))
-                except queue.Empty:
-                    pass
+                self._pause()
+                while not self._wake.empty():  # the step below serves all who have signaled so far
+                    self._wake.get()
                 with self._lock:
+                    if self._closed:
+                        return
                     self._step(0.0)
-                    idle = not self._pipeline
+                    idle = not self._pipeline and not self._pipeline._pushes
                     self._awake = not idle
+
+    def _pause(self) -> None:
+        """Wait, without the lock, until the next step is due. A push has a caller waiting, so it does not linger."""
+        session = self._session
+        if self._closed:
+            return
+        if not self._pipeline._has_pushes:
+            with contextlib.suppress(queue.Empty):
+                self._wake.get(timeout=max(0.0, self._linger))
+        elif session is None:
+            with contextlib.suppress(queue.Empty):
+                self._wake.get(timeout=max(0.0, min(self._until_retry(), RECONNECT_SECONDS)))
+        elif self._pipeline.in_flight:
+            _poll.ready(session.sock, session.blocked, _PUSH_LINGER_SECONDS)
 
     def _step(self, until: float) -> None:
         """Write and read once. Block no later than until, and for at most _SLICE_SECONDS."""
@@ -305,9 +388,9 @@ class Producer:
         try:
             error = session.write()
             if error is None and self._pipeline.in_flight:
-                self._poller.register(session.sock, select.POLLIN | (select.POLLOUT if session.blocked else 0))
+                self._poller.register(session.sock, _poll.POLLIN | (_poll.POLLOUT if session.blocked else 0))
                 for _, event in self._poller.poll(pause * 1000):
-                    if event & ~select.POLLOUT:
+                    if event & ~_poll.POLLOUT:
                         error = session.read()
                 error = error or session.check_timeout()
             if error is not None:
@@ -318,24 +401,36 @@ class Producer:
     def _connect(self, pause: float) -> bool:
         if not self._pipeline.waiting:
             return False
-        wait = self._retry_at - time.monotonic()
+        wait = self._until_retry()
         if wait > 0:
             time.sleep(min(wait, pause))
             return False
         try:
-            self._session = Session(self._path, self._pipeline, self._timeout)
+            sock = None if self._ssl_context is None else exchange.connect(self._path, self._ssl_context)
+            self._session = Session(self._path, self._pipeline, self._timeout, sock)
         except ConnectError as error:
             self._pipeline._unreachable(error)
-            self._retry_at = time.monotonic() + self._backoff.after(progressed=False)
+            self._back_off(progressed=False)
             return False
         return True
 
+    def _back_off(self, progressed: bool) -> None:
+        self._failed_at = time.monotonic()
+        self._retry_at = self._failed_at + self._backoff.after(progressed)
+
+    def _until_retry(self) -> float:
+        """Return the seconds until the next attempt to connect."""
+        retry_at = self._retry_at
+        if self._pipeline._has_pushes:
+            retry_at = min(retry_at, self._failed_at + RECONNECT_SECONDS)
+        return retry_at - time.monotonic()
+
     def _close_session(self, error: WeirError) -> None:
         if self._session is not None:
-            self._poller = select.poll()  # unlike unregister, safe to repeat after an exception
+            self._poller = _poll.poller()  # unlike unregister, safe to repeat after an exception
             progressed = self._session.end(error)
             self._session = None
-            self._retry_at = time.monotonic() + self._backoff.after(progressed)
+            self._back_off(progressed)
 
 
 def _is_normal(error: BaseException | None) -> bool:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import select
 import socket
 import sys
 import time
 from typing import Callable, Optional
 
+from . import _poll
 from .errors import TimedOutError, UnknownOutcomeError, WeirError
 from .exchange import connect
 from .link import READ_BYTES, SEND_FLAGS
@@ -76,8 +76,8 @@ class Session:
 
     def _check_idle(self) -> Optional[WeirError]:
         # Detect EOF, or unsolicited data that would be mistaken for the next reply.
-        poller = select.poll()
-        poller.register(self.sock, select.POLLIN)
+        poller = _poll.poller()
+        poller.register(self.sock, _poll.POLLIN)
         return self._read() if poller.poll(0) else None
 
     def read(self) -> Optional[WeirError]:

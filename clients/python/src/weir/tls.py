@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import os
-import select
 import socket
 import ssl
 import threading
 import time
 from typing import Optional
 
-from . import codec
+from . import _poll, codec
 from .codec import Durability, MessageType
 from .errors import ConnectError
 
@@ -19,14 +18,15 @@ RELAY_BYTES = 64 << 10
 CONNECT_SECONDS = 10.0
 
 
-def connect(address: str) -> socket.socket:
-    """Return a non-blocking socket that a background thread relays to address over TLS."""
+def connect(address: str, ssl_context: ssl.SSLContext | None = None) -> socket.socket:
+    """Return a non-blocking socket that a background thread relays to address over TLS.
+
+    Without ssl_context, the environment variables name the certificates.
+    """
     host, _, port = address[len(SCHEME) :].rpartition(":")
     outer: Optional[socket.socket] = None
     try:
-        context = ssl.create_default_context(cafile=os.environ.get("WEIR_TLS_CA") or None)
-        context.minimum_version = ssl.TLSVersion.TLSv1_3
-        context.load_cert_chain(os.environ.get("WEIR_TLS_CERT", ""), os.environ.get("WEIR_TLS_KEY") or None)
+        context = ssl_context or _context_from_environment()
         host = host.strip("[]")
         outer = socket.create_connection((host, int(port)), timeout=CONNECT_SECONDS)
         outer.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -37,11 +37,22 @@ def connect(address: str) -> socket.socket:
             outer.close()
         # A missing certificate file must not pass for a missing socket, which is retried.
         cause = None if isinstance(err, FileNotFoundError) else err
-        raise ConnectError(f"connect to {address}: {err}{_expiry()}") from cause
+        remark = _expiry() if ssl_context is None else ""
+        raise ConnectError(f"connect to {address}: {err}{remark}") from cause
     ours, inner = socket.socketpair()
+    if ours.family in (socket.AF_INET, socket.AF_INET6):  # on Windows, the pair is a TCP connection
+        for end in (ours, inner):
+            end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     ours.setblocking(False)
     threading.Thread(target=_run, args=(link, inner), name="weir-tls", daemon=True).start()
     return ours
+
+
+def _context_from_environment() -> ssl.SSLContext:
+    context = ssl.create_default_context(cafile=os.environ.get("WEIR_TLS_CA") or None)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.load_cert_chain(os.environ.get("WEIR_TLS_CERT", ""), os.environ.get("WEIR_TLS_KEY") or None)
+    return context
 
 
 def _expiry() -> str:
@@ -120,7 +131,7 @@ def _relay(link: ssl.SSLSocket, inner: socket.socket) -> None:
 
 
 def _wait(link: ssl.SSLSocket, inner: socket.socket, up: bool, down: bool) -> None:
-    poller = select.poll()
-    poller.register(link, (select.POLLOUT if up else 0) | (0 if down else select.POLLIN))
-    poller.register(inner, (0 if up else select.POLLIN) | (select.POLLOUT if down else 0))
+    poller = _poll.poller()
+    poller.register(link, (_poll.POLLOUT if up else 0) | (0 if down else _poll.POLLIN))
+    poller.register(inner, (0 if up else _poll.POLLIN) | (_poll.POLLOUT if down else 0))
     poller.poll()
