@@ -24,4 +24,4 @@ node --test build/test/*.test.js
 npm pack --dry-run --json --ignore-scripts | grep -q '"dist/index.d.ts"'
 ../foreign.sh node --input-type=module \
 	-e 'import { Client } from "weir-client"; const c = new Client(); await c.health(); await c.close()'
-../tls.sh node build/test/health.js
+ARGUMENTS=1 ../tls.sh node build/test/health.js

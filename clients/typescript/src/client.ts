@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import type { ConnectionOptions } from "node:tls";
 import { Durability, type Coordinate } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
 import { ClosedError, ProtocolError, TimedOutError, TransientError, type WeirError } from "./errors.js";
@@ -31,6 +32,11 @@ export interface ClientOptions {
   path?: string | undefined;
   /** Bounds each call, in milliseconds; default 30,000. */
   timeoutMs?: number;
+  /**
+   * For a path of the form weir+tls://HOST:PORT, the options for tls.connect, such as ca, cert and key. They
+   * replace the WEIR_TLS variables.
+   */
+  tls?: ConnectionOptions | undefined;
 }
 
 /**
@@ -42,6 +48,7 @@ export interface ClientOptions {
  */
 export class Client {
   readonly #path: string;
+  readonly #tls: ConnectionOptions | undefined;
   readonly #timeoutMs: number;
   readonly #mutex = new Mutex();
   #link: Link | undefined;
@@ -63,6 +70,7 @@ export class Client {
 
   constructor(options: ClientOptions = {}) {
     this.#path = socketPath(options.path);
+    this.#tls = options.tls;
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 
@@ -140,7 +148,7 @@ export class Client {
   async #connect(deadline: number, signal?: AbortSignal): Promise<Link> {
     for (;;) {
       try {
-        const link = new Link(await Connection.open(this.#path, deadline - performance.now(), signal));
+        const link = new Link(await Connection.open(this.#path, deadline - performance.now(), signal, this.#tls));
         this.#connections++;
         return link;
       } catch (error) {

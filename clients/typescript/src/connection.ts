@@ -1,6 +1,7 @@
 import * as fs from "node:fs";
 import * as net from "node:net";
 import { dirname } from "node:path";
+import { TLSSocket, type ConnectionOptions } from "node:tls";
 import { connectTLS, TLS_SCHEME } from "./tls.js";
 import { ConnectError, UnknownOutcomeError, type WeirError } from "./errors.js";
 
@@ -9,6 +10,9 @@ export const DEFAULT_TIMEOUT_MS = 30_000;
 
 /** The maximum length of a socket path. Node silently truncates longer ones. */
 const MAX_PATH_BYTES = process.platform === "linux" ? 107 : 103;
+
+/** On Windows, Node opens such a path as a named pipe, which a relay may connect to the daemon. */
+const NAMED_PIPE = /^[\\/]{2}[^\\/]+[\\/]pipe[\\/]/i;
 
 /** Returns the given path, or else WEIR_SOCKET, or else the daemon's default socket. */
 export function socketPath(path: string | undefined): string {
@@ -66,20 +70,26 @@ export interface Receiver {
 export class Connection {
   readonly #socket: net.Socket;
   #receiver: Receiver | undefined;
+  // Input that waits for the event loop, and how much was unwritten when it arrived.
+  #deferred: { chunks: Buffer[]; unwritten: number } | undefined;
 
   private constructor(socket: net.Socket) {
     this.#socket = socket;
   }
 
   /** Connects within timeoutMs, or rejects with a ConnectError. */
-  static open(path: string, timeoutMs: number, signal?: AbortSignal): Promise<Connection> {
+  static open(path: string, timeoutMs: number, signal?: AbortSignal, tls?: ConnectionOptions): Promise<Connection> {
     return new Promise((resolve, reject) => {
       const fail = (text: string, cause?: unknown) => {
         reject(new ConnectError(`connect to ${path}: ${text}`, { cause }));
       };
       if (path.startsWith(TLS_SCHEME)) {
-        connectTLS(path, timeoutMs, signal)
+        connectTLS(path, timeoutMs, signal, tls)
           .then((socket) => resolve(new Connection(socket)), (error: Error) => fail(error.message, error));
+        return;
+      }
+      if (process.platform === "win32" && !NAMED_PIPE.test(path)) {
+        fail(`Node has no Unix sockets on Windows; use an address of the form ${TLS_SCHEME}HOST:PORT`);
         return;
       }
       if (Buffer.byteLength(path) > MAX_PATH_BYTES) {
@@ -114,6 +124,7 @@ export class Connection {
   start(receiver: Receiver): void {
     this.#receiver = receiver;
     const end = (text: string, cause?: unknown) => {
+      this.#deliverDeferred(); // it may hold the Nack that explains the end
       const current = this.#receiver;
       this.destroy();
       current?.ended(new UnknownOutcomeError(text, { cause }));
@@ -122,11 +133,33 @@ export class Connection {
     this.#socket.on("end", () => end("the daemon closed the connection"));
     this.#socket.on("close", () => end("the connection was closed"));
     this.#socket.on("drain", () => this.#receiver?.drained());
-    this.#socket.on("data", (chunk: Buffer) => this.#receiver?.received(chunk));
+    this.#socket.on("data", (chunk: Buffer) => this.#received(chunk));
+  }
+
+  /**
+   * Over TLS, and above all on Windows, Node can report a reply before it reports that the request is written.
+   * That would pass for a reply to half a frame, so such input first waits for the event loop to catch up.
+   */
+  #received(chunk: Buffer): void {
+    if (this.#deferred !== undefined) {
+      this.#deferred.chunks.push(chunk);
+    } else if (this.#socket instanceof TLSSocket && this.unwritten > 0) {
+      this.#deferred = { chunks: [chunk], unwritten: this.unwritten };
+      void polled().then(() => this.#deliverDeferred());
+    } else {
+      this.#receiver?.received(chunk);
+    }
+  }
+
+  #deliverDeferred(): void {
+    for (const chunk of this.#deferred?.chunks ?? []) this.#receiver?.received(chunk);
+    this.#deferred = undefined;
   }
 
   /** The total size of the write calls that have not completed. */
   get unwritten(): number {
+    // A destroyed socket has discarded its writes, and no longer counts them.
+    if (this.#socket.destroyed && this.#deferred !== undefined) return this.#deferred.unwritten;
     return this.#socket.writableLength;
   }
 

@@ -20,6 +20,11 @@ export class WeirError extends Error {
   /** The state of the records in the failed call. */
   readonly state: Exclude<State, "acked"> = "unknown";
 
+  /** False if the record is certainly not stored, and never will be unless it is pushed again. */
+  get mayBeStored(): boolean {
+    return ![RefusedError, ConnectError, NotSentError, ClosedError].some((kind) => this instanceof kind);
+  }
+
   constructor(text: string, options?: { cause?: unknown }) {
     super("weir: " + text, options);
     this.name = new.target.name;
@@ -68,6 +73,9 @@ export class TransientError extends WeirError {}
 
 /** Connecting failed. Nothing was sent. */
 export class ConnectError extends TransientError {}
+
+/** A producer's push ended before its record was sent. Pushing it again cannot store it twice. */
+export class NotSentError extends TransientError {}
 
 /**
  * The request was at least partly sent, but got no valid reply. The connection was dropped; the

@@ -2,7 +2,8 @@
  * The client for the weir daemon, which stores records on the local disk until they are delivered.
  *
  * Client sends one frame at a time and resolves with the reply. Producer keeps many records in
- * flight on one connection, reconnects automatically, and reports each record's outcome.
+ * flight on one connection, reconnects automatically, and reports each record's outcome. A request
+ * handler calls the push of a shared producer.
  *
  * A producer resends by itself, and weir stores each of its records once. A record in state
  * "unknown" may or may not be stored. A connection is never reused after an error or a timeout,
@@ -20,6 +21,7 @@ export {
   ConnectError,
   FencedError,
   NotAckedError,
+  NotSentError,
   ProtocolError,
   RefusedError,
   TimedOutError,
@@ -34,6 +36,7 @@ export {
 export type { Payload } from "./exchange.js";
 export type { Report } from "./pipeline.js";
 export { Producer, type ProducerOptions } from "./producer.js";
+export type { PushOptions } from "./pushes.js";
 export type { Standing } from "./writer.js";
 
 export const DURABLE = Durability.Durable;

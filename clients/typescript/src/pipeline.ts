@@ -2,9 +2,10 @@
 
 import { encodeFrame, HEADER_BYTES, MessageType, Reason, TRAILER_BYTES } from "./codec.js";
 import { DEFAULT_TIMEOUT_MS } from "./connection.js";
-import { FencedError, ProtocolError, RefusedError, TransientError, UnknownOutcomeError, UnknownReasonError,
-  TimedOutError, textOf, type Outcome, type WeirError } from "./errors.js";
+import { FencedError, NotSentError, ProtocolError, RefusedError, TransientError, UnknownOutcomeError,
+  UnknownReasonError, TimedOutError, textOf, type Outcome, type WeirError } from "./errors.js";
 import { DURABILITY_AT, ReplyBuffer } from "./exchange.js";
+import { Pushes, type Push } from "./pushes.js";
 import { complain, Writer } from "./writer.js";
 
 /** Receives a record's outcome. Anything it throws becomes an uncaught exception. */
@@ -38,6 +39,7 @@ interface Flight {
  */
 export class Pipeline {
   readonly writer = new Writer();
+  readonly pushes = new Pushes((text) => this.explain(text));
   /** Set once the producer has stopped for good. */
   fenced: FencedError | undefined;
   /** The latest failed connect, nack or timeout. An ack clears it. */
@@ -50,6 +52,7 @@ export class Pipeline {
   #bytes = 0; // total size of the unsettled frames
   #batchRecords = BATCH_RECORDS; // lowered when the daemon refuses a batch
   #attempted = 0; // records up to this number were written, and may be stored
+  #lastPush = 0; // the number of the latest record that came from pushes
   #oversized = 0; // the number of a record that may fit only a plain Push
   #failingSince: number | undefined; // unset after an ack, and while the daemon is down
   // The state of the connection.
@@ -81,7 +84,21 @@ export class Pipeline {
    */
   get waiting(): number {
     const probing = this.#failingSince !== undefined || this.#oversized === this.writer.settled + 1;
-    return probing && this.#inFlight > 0 ? 0 : this.#records.length - this.#inFlight;
+    if (probing && this.#inFlight > 0) return 0;
+    return this.#records.length - this.#inFlight + (this.#nextPush() === undefined ? 0 : 1);
+  }
+
+  /** Whether the record of a push has no outcome yet. */
+  get hasPushes(): boolean {
+    return this.pushes.length > 0 || this.#lastPush > this.writer.settled;
+  }
+
+  /** Returns the oldest waiting push if it fits. Pushes have twice the room, so that sends cannot starve them. */
+  #nextPush(): Push | undefined {
+    const push = this.pushes.first;
+    if (push === undefined || this.length === 0) return push;
+    const fits = this.length < 2 * this.#maxRecords && this.#bytes + push.frame.length <= 2 * this.#maxBytes;
+    return fits ? push : undefined;
   }
 
   /** The number of records in flight. */
@@ -107,6 +124,11 @@ export class Pipeline {
    * queued. Pass the result to a single write call: completion is tracked per chunk.
    */
   nextChunk(): Buffer {
+    for (let push = this.#nextPush(); push !== undefined; push = this.#nextPush()) {
+      this.pushes.remove(push);
+      this.add(push.frame, push.report);
+      this.#lastPush = this.writer.settled + this.length;
+    }
     const ahead = this.#inFlight;
     const oversized = this.writer.settled + ahead + 1 === this.#oversized;
     const frames = [this.#records.at(ahead)!.frame];
@@ -202,6 +224,7 @@ export class Pipeline {
     this.#progressed = false;
     this.#ending = undefined;
     this.#settle(givenUp, { state: "unknown", error });
+    if (this.fenced !== undefined) this.pushes.reject(NotSentError, textOf(this.fenced));
     return progressed;
   }
 
@@ -225,6 +248,7 @@ export class Pipeline {
     this.#failingSince = undefined;
     this.writer.old = false;
     this.trouble = error;
+    if (process.env.WEIR_CONNECT_RETRY === "0") this.pushes.reject(NotSentError, textOf(error));
     this.#failedConnects++;
     if (this.#failedConnects === WARN_AFTER) complain(this.explain("records are waiting in memory"));
   }

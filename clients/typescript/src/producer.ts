@@ -1,12 +1,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import type { ConnectionOptions } from "node:tls";
 import { Client, call, type CallOptions } from "./client.js";
 import { Durability, Reason } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
-import { ClosedError, ConnectError, RefusedError, TimedOutError, TransientError, UnknownOutcomeError, textOf,
-  type WeirError } from "./errors.js";
+import { ClosedError, ConnectError, NotSentError, RefusedError, TimedOutError, TransientError, UnknownOutcomeError,
+  textOf, type WeirError } from "./errors.js";
 import { bytesOf, draftFrame, type Payload, type Request } from "./exchange.js";
 import { Failures, runAtExit } from "./failures.js";
 import { Backoff, Fifo, Pipeline, type Report } from "./pipeline.js";
+import { RECONNECT_MS, type PushOptions } from "./pushes.js";
 import { complain, type Standing } from "./writer.js";
 
 /** Roughly the memory of a waiting send call, without its frame. */
@@ -45,6 +47,11 @@ export interface ProducerOptions {
   maxBackoffMs?: number;
   /** Returns a number in [0, 1) that shortens a delay by up to half; default Math.random. */
   jitter?: () => number;
+  /**
+   * For a path of the form weir+tls://HOST:PORT, the options for tls.connect, such as ca, cert and key. They
+   * replace the WEIR_TLS variables.
+   */
+  tls?: ConnectionOptions | undefined;
 }
 
 /**
@@ -60,6 +67,7 @@ export interface ProducerOptions {
  */
 export class Producer {
   readonly #path: string;
+  readonly #tls: ConnectionOptions | undefined;
   readonly #timeoutMs: number;
   readonly #pipeline: Pipeline;
   readonly #backoff: Backoff;
@@ -73,10 +81,13 @@ export class Producer {
   #session: Session | undefined;
   #pumping = false; // #pump is scheduled, or a connection attempt is in progress
   #retry: NodeJS.Timeout | undefined; // the backoff timer
+  #retryAt = 0; // when it fires, by performance.now
+  #closing = false; // close has been called, so push fails
   #closed = false;
 
   constructor(options: ProducerOptions = {}) {
     this.#path = socketPath(options.path);
+    this.#tls = options.tls;
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#maxWaitingBytes = options.waitingBytes;
     this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024, this.#timeoutMs);
@@ -123,7 +134,7 @@ export class Producer {
   async #ask(question: Request<Standing>, signal: AbortSignal | undefined): Promise<Standing> {
     const deadline = performance.now() + this.#timeoutMs;
     for (;;) {
-      const client = new Client({ path: this.#path, timeoutMs: this.#timeoutMs });
+      const client = new Client({ path: this.#path, timeoutMs: this.#timeoutMs, tls: this.#tls });
       try {
         return await call(client, question, signal).finally(() => client.close());
       } catch (error) {
@@ -136,6 +147,29 @@ export class Producer {
       }
       await sleep(ASK_PAUSE_MS);
     }
+  }
+
+  /**
+   * Stores a copy of a record of 1 byte to 16 MiB, and resolves at its ack. Concurrent calls share a commit.
+   *
+   * The call waits through a restart of the daemon, until its timeout. It rejects with a WeirError, whose
+   * mayBeStored is false for RefusedError, NotSentError and ClosedError, and true for UnknownOutcomeError.
+   */
+  async push(payload: Payload, options: PushOptions = {}): Promise<void> {
+    if (typeof options !== "object") { // such as the durability, which Client.push takes here
+      throw new TypeError("weir: the second argument of a producer's push is { timeoutMs, signal, durability }");
+    }
+    const timeoutMs = options.timeoutMs ?? this.#timeoutMs;
+    if (!(timeoutMs >= 0)) throw new TypeError(`weir: timeoutMs is ${timeoutMs}; it must not be negative or NaN`);
+    const frame = draftFrame(bytesOf(payload), options.durability ?? Durability.Durable);
+    const fenced = this.#pipeline.fenced;
+    if (fenced !== undefined) throw new NotSentError(`the record was not sent: ${textOf(fenced)}`, { cause: fenced });
+    if (this.#closing) throw new ClosedError("the producer is closed");
+    const acked = this.#pipeline.pushes.add(frame, timeoutMs, options.signal, () => this.#settled());
+    const backingOff = this.#retry !== undefined && this.#retryAt > performance.now() + RECONNECT_MS;
+    if (backingOff) this.#scheduleRetry(0);
+    this.#pumpSoon();
+    return acked;
   }
 
   /**
@@ -225,7 +259,7 @@ export class Producer {
 
   async #outcomes(signal?: AbortSignal): Promise<void> {
     signal?.throwIfAborted();
-    if (this.#pipeline.length === 0) return;
+    if (this.#allSettled()) return;
     await new Promise<void>((resolve) => {
       const end = () => {
         this.#idle.delete(end);
@@ -238,6 +272,10 @@ export class Producer {
     signal?.throwIfAborted();
   }
 
+  #allSettled(): boolean {
+    return this.#pipeline.length === 0 && this.#pipeline.pushes.length === 0;
+  }
+
   /**
    * Flushes for at most timeoutMs, then closes the connection. All callbacks have run when it
    * resolves. Records still unsettled at the timeout are unknown; a ClosedError marks those that
@@ -245,6 +283,7 @@ export class Producer {
    * without a callback was not acked.
    */
   async close(timeoutMs: number = DEFAULT_TIMEOUT_MS): Promise<void> {
+    this.#closing = true;
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<void>((resolve) => (timer = setTimeout(resolve, timeoutMs)));
     await Promise.race([this.#outcomes(), late]);
@@ -254,6 +293,7 @@ export class Producer {
     this.#session?.end(new UnknownOutcomeError("the producer was closed before the reply arrived"));
     const why = this.#pipeline.explain("the producer was closed before the record was written");
     this.#pipeline.abandon(new ClosedError(why));
+    this.#pipeline.pushes.reject(ClosedError, this.#pipeline.explain("the producer was closed"));
     while (this.#senders.length > 0) this.#senders.shift()!.refused(new ClosedError("the producer is closed"));
     this.#settled();
     const error = this.#failed.take(this.#path);
@@ -280,7 +320,7 @@ export class Producer {
     let pause = 0;
     try {
       if (this.#closed) return;
-      const connection = await Connection.open(this.#path, this.#timeoutMs);
+      const connection = await Connection.open(this.#path, this.#timeoutMs, undefined, this.#tls);
       this.#session = new Session(connection, this.#pipeline, this.#timeoutMs, {
         settled: () => this.#settled(),
         ended: (progressed) => this.#scheduleRetry(this.#backoff.after(progressed)),
@@ -302,6 +342,8 @@ export class Producer {
     this.#session = undefined;
     if (this.#closed) return;
     clearTimeout(this.#retry);
+    if (this.#pipeline.hasPushes) pauseMs = Math.min(pauseMs, RECONNECT_MS);
+    this.#retryAt = performance.now() + pauseMs;
     this.#retry = setTimeout(() => {
       this.#retry = undefined;
       if (this.#pipeline.waiting > 0) this.#pumpSoon();
@@ -325,7 +367,7 @@ export class Producer {
       this.#pumpSoon();
     }
     this.#holdProcess();
-    if (this.#pipeline.length === 0) for (const resolve of this.#idle) resolve();
+    if (this.#allSettled()) for (const resolve of this.#idle) resolve();
   }
 }
 

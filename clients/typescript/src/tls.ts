@@ -1,4 +1,5 @@
 import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
 import * as tls from "node:tls";
 import { encodeFrame, MessageType } from "./codec.js";
 
@@ -10,19 +11,26 @@ function file(variable: string): Buffer | undefined {
   return name ? readFileSync(name) : undefined;
 }
 
-/** Connects and authenticates. Rejects if the daemon does not accept the certificate. */
-export function connectTLS(address: string, timeoutMs: number, signal?: AbortSignal): Promise<tls.TLSSocket> {
+/**
+ * Connects and authenticates. Without options, the environment variables name the certificates. Rejects if the
+ * daemon does not accept the certificate.
+ */
+export function connectTLS(
+  address: string,
+  timeoutMs: number,
+  signal?: AbortSignal,
+  options?: tls.ConnectionOptions,
+): Promise<tls.TLSSocket> {
   return new Promise((resolve, reject) => {
     const url = new URL(address.replace(TLS_SCHEME, "https://"));
     const host = url.hostname.replace(/^\[|\]$/g, "");
     const socket = tls.connect({
+      // TLS allows no IP address as a server name. Without a name, Node checks the certificate against host.
+      ...(isIP(host) === 0 && { servername: host }),
+      minVersion: "TLSv1.3",
+      ...(options ?? { ca: file("WEIR_TLS_CA"), cert: file("WEIR_TLS_CERT"), key: file("WEIR_TLS_KEY") }),
       host,
       port: Number(url.port || 443),
-      servername: host,
-      ca: file("WEIR_TLS_CA"),
-      cert: file("WEIR_TLS_CERT"),
-      key: file("WEIR_TLS_KEY"),
-      minVersion: "TLSv1.3",
     });
     const fail = (error: Error) => {
       clearTimeout(timer);

@@ -44,6 +44,13 @@ function failed(error: Error): string {
   return "failed";
 }
 
+function call(ms: string, text: string): Promise<string> {
+  return producer!.push(text, { timeoutMs: Number(ms) }).then(
+    () => "acked",
+    (error: WeirError) => (error.state === "refused" || error.mayBeStored ? error.state : "unsent"),
+  );
+}
+
 const commands: Record<string, (a: string, b: string) => unknown> = {
   client: (ms) => void (client = new Client({ timeoutMs: Number(ms) })),
   push: (text) => client!.push(text).then(() => "acked", (error: WeirError) => error.state),
@@ -51,6 +58,15 @@ const commands: Record<string, (a: string, b: string) => unknown> = {
   simple(ms) {
     closeMs = Number(ms);
     producer = new Producer({ timeoutMs: closeMs });
+  },
+  handler(ms) {
+    closeMs = Number(ms);
+    producer = new Producer({ minBackoffMs: 3_600_000, maxBackoffMs: 3_600_000 });
+  },
+  call,
+  async calls(count) {
+    const states = await Promise.all(Array.from({ length: Number(count) }, (_, i) => call("60000", `event ${i + 1}`)));
+    return states.find((state) => state !== "acked");
   },
   add: (text) => producer!.send(text),
   check: () => producer!.flush().catch(failed),
