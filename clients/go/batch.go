@@ -9,6 +9,7 @@ type batch struct {
 	positions []string // of the first records; the others have none
 	due       bool     // it has lingered long enough
 	resent    bool     // a session ended without telling whether it is stored
+	pushed    bool     // its records come from Push, so it holds no slot
 	// parts counts the unsettled parts of the original batch. It is shared by all parts and guarded
 	// by Producer.mu. The last part to settle releases the slot.
 	parts *int
@@ -38,7 +39,7 @@ func (b *batch) payload(i int) []byte {
 
 // part returns records [from, to) as a separate batch.
 func (b *batch) part(from, to int) *batch {
-	p := &batch{first: b.first + uint64(from), resent: b.resent, parts: b.parts}
+	p := &batch{first: b.first + uint64(from), resent: b.resent, pushed: b.pushed, parts: b.parts}
 	for i := from; i < to; i++ {
 		p.add(b.payload(i), b.position(i), b.report[i])
 	}

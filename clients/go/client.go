@@ -2,6 +2,7 @@ package weir
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"time"
@@ -21,6 +22,9 @@ type Options struct {
 	Path string
 	// Timeout bounds each call, in addition to the call's context; default 30 s.
 	Timeout time.Duration
+	// TLS replaces the WEIR_TLS variables for a Path of the form weir+tls://HOST:PORT. It must hold the
+	// client's certificate.
+	TLS *tls.Config
 }
 
 // Client sends one frame at a time over a single connection. It connects on demand, and drops the
@@ -186,7 +190,7 @@ func (c *Client) call(ctx context.Context, sent frame.Type, build func([]byte) [
 			connect = dial
 		}
 		unhook := context.AfterFunc(c.lifetime, cancel)
-		l, err := connect(ctx, c.opts.Path)
+		l, err := connect(ctx, c.opts.Path, c.opts.TLS)
 		unhook()
 		if err != nil {
 			return nil, err

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"syscall"
 	"time"
 
@@ -36,10 +35,10 @@ func socketPath(path string) string {
 	return socketpath.Find()
 }
 
-func dial(ctx context.Context, path string) (*conn, error) {
+func dial(ctx context.Context, path string, conf *tls.Config) (*conn, error) {
 	path = socketPath(path)
 	if tlsdial.Is(path) {
-		nc, err := tlsdial.Dial(ctx, path)
+		nc, err := tlsdial.DialWith(ctx, path, conf)
 		if err != nil {
 			return nil, fmt.Errorf("weir: connect: %w", err)
 		}
@@ -49,12 +48,12 @@ func dial(ctx context.Context, path string) (*conn, error) {
 }
 
 // dialPatiently is like dial, but keeps trying while the daemon is down or busy, until ctx is done.
-func dialPatiently(ctx context.Context, path string) (*conn, error) {
+func dialPatiently(ctx context.Context, path string, conf *tls.Config) (*conn, error) {
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
-		l, err := dial(ctx, path)
+		l, err := dial(ctx, path, conf)
 		down := errors.Is(err, errRefused) || errors.Is(err, syscall.EAGAIN) ||
 			errors.Is(err, syscall.ENOENT) && errors.As(err, new(*net.OpError)) // not a missing certificate
-		if !down || os.Getenv("WEIR_CONNECT_RETRY") == "0" {
+		if !down || !retriesConnect() {
 			return l, err
 		}
 		if !sleep(ctx, pause) {

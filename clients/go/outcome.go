@@ -3,7 +3,7 @@
 //
 // Client sends one frame at a time and waits for the reply. Producer accepts records from many
 // goroutines, keeps several batches in flight, reconnects automatically, and reports each record's
-// outcome.
+// outcome. A request handler calls the Push of a shared Producer.
 //
 // A Producer's records are stored once, even if it has to resend them. A record in state Unknown may
 // or may not be stored: resend it and expect a possible duplicate. A connection is never reused

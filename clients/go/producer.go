@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	crand "crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -45,6 +46,9 @@ type ProducerOptions struct {
 	// StopAtRefusal closes the producer when the daemon refuses a record, so that no later one is stored
 	// and a name never passes it. The later records are Unknown, with ErrClosed.
 	StopAtRefusal bool
+	// TLS replaces the WEIR_TLS variables for a Path of the form weir+tls://HOST:PORT. It must hold the
+	// client's certificate.
+	TLS *tls.Config
 }
 
 func (o ProducerOptions) withDefaults() ProducerOptions {
@@ -99,11 +103,12 @@ type Producer struct {
 	last              uint64        // the number of the latest record
 	current           *batch        // the batch being filled
 	queue             []*batch      // sealed batches without an outcome, in order
+	pushes            []*push       // calls of Push whose records are in no batch yet, in order
 	written           int           // how many of them are in flight
 	batchLimit        int           // records per batch; lowered when the daemon refuses a batch
 	closed            error         // why Send fails, or nil
 	trouble           error         // why the last attempt failed; nil after an ack
-	open              int           // batches holding a slot
+	open              int           // batches without an outcome, and waiting pushes
 	idle              chan struct{} // set by Flush; closed when open reaches zero
 
 	lastRecords, lastBytes int // the size of the latest sealed batch, as a guess at the next; guarded by mu
@@ -271,7 +276,7 @@ func (p *Producer) troubled() error {
 func (p *Producer) awaitWork() bool {
 	for p.lifetime.Err() == nil {
 		p.mu.Lock()
-		work := len(p.queue) > 0 || p.current != nil && p.current.due
+		work := len(p.queue) > 0 || len(p.pushes) > 0 || p.current != nil && p.current.due
 		p.mu.Unlock()
 		if work {
 			return true
@@ -382,6 +387,7 @@ func (p *Producer) abandon() {
 	rest, why := p.queue, withCause(p.closed, p.trouble)
 	p.queue = nil
 	p.mu.Unlock()
+	p.rejectPushes(why)
 	for _, b := range rest {
 		p.report(b, func(int) Outcome { return Outcome{Unknown, why} })
 	}
@@ -427,14 +433,19 @@ func (p *Producer) report(b *batch, outcome func(i int) Outcome) {
 	*b.parts--
 	last := *b.parts == 0
 	if last {
-		p.open--
+		p.finishLocked(1)
 	}
+	p.mu.Unlock()
+	if last && !b.pushed {
+		<-p.slots // never blocks: b holds a token
+	}
+}
+
+// finishLocked notes that n batches or waiting pushes are no longer open.
+func (p *Producer) finishLocked(n int) {
+	p.open -= n
 	if p.open == 0 && p.idle != nil {
 		close(p.idle)
 		p.idle = nil
-	}
-	p.mu.Unlock()
-	if last {
-		<-p.slots // never blocks: b holds a token
 	}
 }

@@ -88,7 +88,7 @@ func (p *Producer) ask(ctx context.Context, q frame.Numbering) (Standing, error)
 	defer cancel()
 	q.Token = p.token
 	for {
-		c := New(Options{Path: p.opts.Path, Timeout: p.opts.Timeout})
+		c := New(Options{Path: p.opts.Path, Timeout: p.opts.Timeout, TLS: p.opts.TLS})
 		reply, err := c.call(ctx, frame.PushNumbered, func(out []byte) []byte {
 			return frame.AppendPushNumbered(out, Durable, q)
 		}, nil)

@@ -42,12 +42,15 @@ func (r *sender) run() {
 	defer p.abandon()
 	for p.awaitWork() {
 		ctx, cancel := context.WithTimeout(p.lifetime, p.opts.Timeout)
-		conn, err := dial(ctx, p.opts.Path)
+		conn, err := dial(ctx, p.opts.Path, p.opts.TLS)
 		cancel()
 		pause := true
 		if err != nil {
 			r.mode, r.trying = numbered, time.Time{}
 			p.setTrouble(err)
+			if !retriesConnect() {
+				p.rejectPushes(err)
+			}
 		} else {
 			s := &session{sender: r, conn: conn}
 			pause = r.recover(s.serve())
@@ -134,14 +137,27 @@ func (r *sender) tell(told *bool, notice string) {
 	*told = true
 }
 
-// backoff sleeps before a retry, or until the producer shuts down.
+// backoff sleeps before a retry, or until the producer shuts down. A push shortens the sleep.
 func (r *sender) backoff() {
 	opts := &r.p.opts
 	d := opts.MaxBackoff
 	if shift := r.failures - 1; shift < 20 {
 		d = min(d, opts.MinBackoff<<shift)
 	}
-	sleep(r.p.lifetime, time.Duration(float64(d)*(1-opts.Jitter()/2)))
+	began := time.Now()
+	pause := time.Duration(float64(d) * (1 - opts.Jitter()/2))
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	for !r.p.hasPushes() {
+		select {
+		case <-r.p.wake:
+		case <-timer.C:
+			return
+		case <-r.p.lifetime.Done():
+			return
+		}
+	}
+	sleep(r.p.lifetime, min(pause, pushReconnect)-time.Since(began))
 }
 
 // sleep returns false if ctx is done before d has passed.

@@ -69,6 +69,7 @@ func (s *session) next() (*batch, frame.Numbering) {
 	if p.written >= p.opts.InFlight || p.written > 0 && s.failures > 0 {
 		return nil, frame.Numbering{}
 	}
+	p.admitPushesLocked()
 	if p.written == len(p.queue) && p.current != nil && p.current.due {
 		p.sealLocked()
 	}

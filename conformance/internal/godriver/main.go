@@ -77,6 +77,13 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 	case "producer", "simple":
 		d.closeWait = millis(a)
 		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a)})
+	case "handler":
+		d.closeWait = millis(a)
+		d.producer = weir.NewProducer(weir.ProducerOptions{MinBackoff: time.Hour, MaxBackoff: time.Hour})
+	case "call":
+		return d.call(ctx, millis(a), b), nil
+	case "calls":
+		return d.calls(ctx, number(a)), nil
 	case "add":
 		return "ok", d.producer.Send(ctx, []byte(a), nil)
 	case "check":
@@ -129,6 +136,32 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 		return "skip", nil
 	}
 	return "ok", nil
+}
+
+func (d *driver) call(ctx context.Context, timeout time.Duration, text string) string {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := d.producer.Push(ctx, []byte(text))
+	state := weir.StateOf(err)
+	if state == weir.Unknown && !weir.MayBeStored(err) {
+		return "unsent"
+	}
+	return name(state)
+}
+
+func (d *driver) calls(ctx context.Context, count int) string {
+	states := make([]string, count)
+	var wg sync.WaitGroup
+	for i := range states {
+		wg.Go(func() { states[i] = d.call(ctx, time.Minute, fmt.Sprint("event ", i+1)) })
+	}
+	wg.Wait()
+	for _, state := range states {
+		if state != "acked" {
+			return state
+		}
+	}
+	return "ok"
 }
 
 // resume asks until the daemon answers or refuses.

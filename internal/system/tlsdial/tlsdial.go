@@ -26,11 +26,39 @@ func Is(address string) bool { return strings.HasPrefix(address, Scheme) }
 
 // Dial connects to an address that starts with Scheme. It authenticates with the files named by
 // WEIR_TLS_CERT, WEIR_TLS_KEY and WEIR_TLS_CA, which it reads on every call.
-func Dial(ctx context.Context, address string) (net.Conn, error) {
+func Dial(ctx context.Context, address string) (net.Conn, error) { return DialWith(ctx, address, nil) }
+
+// DialWith is like Dial, but authenticates with conf unless that is nil.
+func DialWith(ctx context.Context, address string, conf *tls.Config) (net.Conn, error) {
 	host := strings.TrimPrefix(address, Scheme)
 	if _, _, err := net.SplitHostPort(host); err != nil {
 		return nil, fmt.Errorf("%s is not %sHOST:PORT: %w", address, Scheme, err)
 	}
+	var own *x509.Certificate // the certificate in WEIR_TLS_CERT, if that is used
+	if conf == nil {
+		var err error
+		if conf, err = fromEnvironment(); err != nil {
+			return nil, err
+		}
+		own = conf.Certificates[0].Leaf
+	}
+	d := tls.Dialer{Config: conf}
+	nc, err := d.DialContext(ctx, "tcp", host)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkHealth(ctx, nc); err != nil {
+		// The daemon's alert gives no reason. Only a pinned key outlasts its certificate.
+		if own != nil && time.Now().After(own.NotAfter) {
+			err = fmt.Errorf("%w: the certificate in WEIR_TLS_CERT expired at %s: renew it", err,
+				own.NotAfter.Format(time.RFC3339))
+		}
+		return nil, fmt.Errorf("%s did not accept the connection: %w", host, errors.Join(err, nc.Close()))
+	}
+	return nc, nil
+}
+
+func fromEnvironment() (*tls.Config, error) {
 	cert, err := loadPair(os.Getenv("WEIR_TLS_CERT"), os.Getenv("WEIR_TLS_KEY"))
 	if err != nil {
 		return nil, fmt.Errorf("WEIR_TLS_CERT, WEIR_TLS_KEY: %w", err)
@@ -46,20 +74,7 @@ func Dial(ctx context.Context, address string) (net.Conn, error) {
 			return nil, fmt.Errorf("WEIR_TLS_CA: %s contains no PEM certificate", name)
 		}
 	}
-	d := tls.Dialer{Config: conf}
-	nc, err := d.DialContext(ctx, "tcp", host)
-	if err != nil {
-		return nil, err
-	}
-	if err := checkHealth(ctx, nc); err != nil {
-		// The daemon's alert gives no reason. Only a pinned key outlasts its certificate.
-		if cert.Leaf != nil && time.Now().After(cert.Leaf.NotAfter) {
-			err = fmt.Errorf("%w: the certificate in WEIR_TLS_CERT expired at %s: renew it", err,
-				cert.Leaf.NotAfter.Format(time.RFC3339))
-		}
-		return nil, fmt.Errorf("%s did not accept the connection: %w", host, errors.Join(err, nc.Close()))
-	}
-	return nc, nil
+	return conf, nil
 }
 
 func loadPair(certFile, keyFile string) (tls.Certificate, error) {
