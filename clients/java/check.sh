@@ -22,4 +22,4 @@ driver=(java "$quick" -cp "target/classes:target/test-classes:$(cat target/class
 "${conformance[@]}" client -- "${driver[@]}" logback
 "${conformance[@]}" client -run '^log/(exit|fatal|reconfigure|no-daemon)$' -- "${driver[@]}" log4j
 ../foreign.sh java -cp target/classes:target/test-classes io.github.weiragent.Health
-../tls.sh java -cp target/classes:target/test-classes io.github.weiragent.Health
+ARGUMENTS=1 ../tls.sh java "$quick" -cp target/classes:target/test-classes io.github.weiragent.Health

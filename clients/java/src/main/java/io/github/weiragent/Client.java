@@ -8,6 +8,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
+import javax.net.ssl.SSLContext;
 
 /**
  * Sends one frame at a time over a single connection, which it opens on demand, and keeps trying to
@@ -20,7 +21,7 @@ import java.util.concurrent.locks.ReentrantLock;
 public final class Client implements AutoCloseable {
 	private static final long RETRY_MILLIS = 20;
 
-	private final Path path;
+	private final Address address;
 	private final ReentrantLock lock = new ReentrantLock();
 	private Selector selector; // guarded by lock
 	private volatile Connection connection; // guarded by lock, except that close may abort it
@@ -46,8 +47,28 @@ public final class Client implements AutoCloseable {
 	 * @param timeout bounds each call, including time spent waiting for other calls
 	 */
 	public Client(Path path, Duration timeout) {
-		this.path = Connection.path(path, System.getenv());
+		this(timeout, Address.of(path, null, System.getenv()));
+	}
+
+	Client(Duration timeout, Address address) {
+		this.address = address;
 		this.timeoutNanos = Times.positiveNanos(timeout, "timeout");
+	}
+
+	/** Like {@link #forAddress(String, Duration, SSLContext)}, with 30 s and the WEIR_TLS variables. */
+	public static Client forAddress(String address) {
+		return forAddress(address, Times.DEFAULT_TIMEOUT, null);
+	}
+
+	/**
+	 * Creates a client. Unlike a Path, the address can name a remote daemon on Windows too.
+	 *
+	 * @param address weir+tls://HOST:PORT, a socket's path, or null for the default of {@link #Client()}
+	 * @param timeout bounds each call, including time spent waiting for other calls
+	 * @param sslContext holds the client's certificate and the trusted CAs, or is null for the WEIR_TLS variables
+	 */
+	public static Client forAddress(String address, Duration timeout, SSLContext sslContext) {
+		return new Client(timeout, Address.parse(address, sslContext, System.getenv()));
 	}
 
 	/** Pushes a record of 1 byte to 16 MiB, and returns once it is on stable storage. */
@@ -176,7 +197,7 @@ public final class Client implements AutoCloseable {
 		}
 		while (connection == null && !closed) {
 			try {
-				connection = new Connection(path, selector());
+				connection = new Connection(address, selector());
 				connections++;
 			} catch (WeirException.ConnectFailed e) {
 				pauseOrThrow(e, deadline);
@@ -190,7 +211,8 @@ public final class Client implements AutoCloseable {
 	}
 
 	private void pauseOrThrow(WeirException.ConnectFailed e, long deadline) throws WeirException {
-		if (!patient || !Connection.restarting(path, e) || deadline - System.nanoTime() <= RETRY_MILLIS * 1_000_000) {
+		boolean late = deadline - System.nanoTime() <= RETRY_MILLIS * 1_000_000;
+		if (!patient || !Connection.restarting(address, e) || late) {
 			throw e;
 		}
 		try {

@@ -13,8 +13,6 @@ import java.nio.channels.SelectionKey;
 import java.nio.channels.Selector;
 import java.nio.channels.SocketChannel;
 import java.nio.channels.UnsupportedAddressTypeException;
-import java.nio.file.Path;
-import java.util.Map;
 
 /**
  * A non-blocking socket with its read and write buffers. Only {@link #abort} may be called from
@@ -25,7 +23,7 @@ final class Connection {
 
 	private static final int IN_BYTES = 16 << 10; // fits many replies, and always at least one
 	private static final int MAX_PATH_BYTES = System.getProperty("os.name").startsWith("Mac") ? 103 : 107;
-	private static final Path DEFAULT_SOCKET = Path.of("weir-data", "weir.sock");
+	private static final boolean WINDOWS = System.getProperty("os.name").startsWith("Windows");
 
 	private final Selector selector;
 	private final SocketChannel channel;
@@ -35,52 +33,45 @@ final class Connection {
 	private final ByteBuffer in = ByteBuffer.allocate(IN_BYTES).limit(0); // in read mode
 
 	/**
-	 * Connects to path. Only weir+tls://HOST:PORT blocks; a Unix socket fails immediately if the
+	 * Connects to address. Only weir+tls://HOST:PORT blocks; a Unix socket fails immediately if the
 	 * daemon's listen backlog is full.
 	 */
-	Connection(Path path, Selector selector) throws WeirException {
+	Connection(Address address, Selector selector) throws WeirException {
 		this.selector = selector;
 		SocketChannel made = null;
-		String address = path.toString();
 		try {
-			if (address.startsWith(Tls.SCHEME)) {
+			if (address.remote()) {
 				made = SocketChannel.open();
-				tls = Tls.connect(made, address.substring(Tls.SCHEME.length()));
+				tls = Tls.connect(made, address.endpoint(), address.sslContext());
+			} else if (WINDOWS) {
+				throw new IOException("on Windows, the client cannot check which user listens on a Unix socket; "
+						+ "use an address of the form weir+tls://HOST:PORT");
 			} else {
 				made = SocketChannel.open(StandardProtocolFamily.UNIX);
 				made.configureBlocking(false);
-				if (!made.connect(UnixDomainSocketAddress.of(path))) {
+				if (!made.connect(UnixDomainSocketAddress.of(address.socket()))) {
 					throw new IOException("the daemon's listen backlog is full");
 				}
-				Listener.check(made, path);
+				Listener.check(made, address.socket());
 				tls = null;
 			}
 			channel = made;
 			key = made.register(selector, SelectionKey.OP_READ);
 		} catch (IOException | UnsupportedOperationException | UnsupportedAddressTypeException e) {
 			discard(made);
-			throw new WeirException.ConnectFailed("connect to " + path + ": " + describe(e), e);
+			throw new WeirException.ConnectFailed("connect to " + address + ": " + describe(e), e);
 		}
 	}
 
-	/** Reports whether connecting to path failed as it does while the daemon restarts. */
-	static boolean restarting(Path path, WeirException.ConnectFailed e) {
+	/** Reports whether connecting to address failed as it does while the daemon restarts. */
+	static boolean restarting(Address address, WeirException.ConnectFailed e) {
 		Throwable cause = e.getCause();
-		if (path.toString().startsWith(Tls.SCHEME)) {
+		if (address.remote()) {
 			return cause instanceof ConnectException;
 		}
 		// Java has no class for a missing socket, and throws BindException for a lack of permission.
 		return cause instanceof SocketException && !(cause instanceof BindException)
-				&& path.toString().length() <= MAX_PATH_BYTES;
-	}
-
-	/** Returns the given path, or else WEIR_SOCKET, or else the daemon's default socket. */
-	static Path path(Path given, Map<String, String> environment) {
-		if (given != null) {
-			return given;
-		}
-		String named = environment.getOrDefault("WEIR_SOCKET", "");
-		return named.isEmpty() ? DEFAULT_SOCKET : Path.of(named);
+				&& address.toString().length() <= MAX_PATH_BYTES;
 	}
 
 	/** Buffers as much of frame as fits and returns the number of bytes buffered. */

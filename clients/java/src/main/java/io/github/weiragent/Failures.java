@@ -1,7 +1,6 @@
 package io.github.weiragent;
 
 import java.io.UncheckedIOException;
-import java.nio.file.Path;
 
 /** Counts records that were not acked. It is thread-safe. */
 final class Failures {
@@ -22,12 +21,13 @@ final class Failures {
 	}
 
 	/** Throws if there are any, and forgets them. */
-	synchronized void check(Path path) {
+	synchronized void check(Address address) {
 		long records = count;
 		count = 0;
 		if (records > 0) {
 			throw new UncheckedIOException(
-					"weir: " + records + " records were not acked by " + path + "; the first: " + first.text(), first);
+					"weir: " + records + " records were not acked by " + address + "; the first: " + first.text(),
+					first);
 		}
 	}
 }

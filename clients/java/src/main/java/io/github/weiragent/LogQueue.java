@@ -2,7 +2,6 @@ package io.github.weiragent;
 
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayDeque;
@@ -56,7 +55,7 @@ final class LogQueue {
 	 * bounds a wait for room, and ackWait a wait for acks.
 	 */
 	LogQueue(String path, long queueBytes, Duration wait, Duration ackWait) {
-		client = path == null || path.isEmpty() ? new Client() : new Client(Path.of(path));
+		client = Client.forAddress(path);
 		this.queueBytes = queueBytes;
 		waitNanos = Times.nanos(wait);
 		ackNanos = Times.nanos(ackWait);

@@ -4,10 +4,13 @@ import java.nio.ByteBuffer;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.LinkedHashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /**
  * A producer's send queue, which also limits the records without an outcome. Many threads add
@@ -53,6 +56,8 @@ final class Pipeline {
 	private final Condition changed = lock.newCondition();
 	// Guarded by lock.
 	private final ArrayDeque<Entry> waiting = new ArrayDeque<>();
+	private final Set<Push> pushes = new LinkedHashSet<>(); // whose records are not added yet, oldest first
+	private long lastPush; // the value of added after the latest record from pushes
 	private long added;
 	private long settled;
 	private long bytes; // total size of the unsettled frames
@@ -95,6 +100,105 @@ final class Pipeline {
 			waker.run();
 		}
 		return true;
+	}
+
+	/** Queues a push. */
+	void add(Push push) throws WeirException {
+		boolean wake;
+		lock.lock();
+		try {
+			if (fenced) {
+				throw Push.notSent(new WeirException.Fenced());
+			}
+			if (shut) {
+				throw new WeirException.Closed("the producer is closed");
+			}
+			wake = parked || pushes.isEmpty(); // the first push shortens a backoff
+			parked = false;
+			pushes.add(push);
+		} finally {
+			lock.unlock();
+		}
+		if (wake) {
+			waker.run();
+		}
+	}
+
+	/** Removes a push, and reports whether its record had not been added yet. */
+	boolean withdraw(Push push) {
+		lock.lock();
+		try {
+			changed.signalAll();
+			return pushes.remove(push);
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Adds the records of the queued pushes, as far as there is room. */
+	void admitPushes() {
+		lock.lock();
+		try {
+			for (Push push = nextPushLocked(); push != null; push = nextPushLocked()) {
+				pushes.remove(push);
+				waiting.add(push.entry);
+				added++;
+				bytes += push.entry.frame.length;
+				lastPush = added;
+			}
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Returns the oldest queued push if it fits. Pushes have twice the room, so that sends cannot starve them. */
+	private Push nextPushLocked() {
+		if (pushes.isEmpty()) {
+			return null;
+		}
+		Push push = pushes.iterator().next();
+		long count = added - settled;
+		boolean fits = count / 2 < maxRecords && (bytes + push.entry.frame.length) / 2 <= maxBytes;
+		return count == 0 || fits ? push : null;
+	}
+
+	/** Ends the queued pushes, each with its own error. */
+	void rejectPushes(Supplier<WeirException> error) {
+		lock.lock();
+		try {
+			pushes.forEach(push -> push.end(error.get()));
+			pushes.clear();
+			changed.signalAll();
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Reports whether the record of a push has no outcome yet. */
+	boolean hasPushes() {
+		lock.lock();
+		try {
+			return !pushes.isEmpty() || lastPush > settled;
+		} finally {
+			lock.unlock();
+		}
+	}
+
+	/** Waits until no push is queued and every record has an outcome. Returns false on timeout. */
+	boolean awaitEmpty(long nanos) throws InterruptedException {
+		lock.lockInterruptibly();
+		try {
+			long left = nanos;
+			while (!pushes.isEmpty() || settled < added) {
+				if (left <= 0) {
+					return false;
+				}
+				left = changed.awaitNanos(left);
+			}
+			return true;
+		} finally {
+			lock.unlock();
+		}
 	}
 
 	private boolean hasCapacity(int frameBytes) {
@@ -253,7 +357,7 @@ final class Pipeline {
 	boolean park(boolean wantsRecords) {
 		lock.lock();
 		try {
-			parked = wantsRecords && waiting.isEmpty();
+			parked = wantsRecords && waiting.isEmpty() && nextPushLocked() == null;
 			return !ended && (parked || !wantsRecords);
 		} finally {
 			lock.unlock();

@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
 import java.util.function.DoubleSupplier;
+import javax.net.ssl.SSLContext;
 
 /**
  * Pipelines records over one connection, reports their outcomes in order, and reconnects with
@@ -26,6 +27,8 @@ public final class Producer implements AutoCloseable {
 	/** Options for a Producer. */
 	public static final class Options {
 		private Path path;
+		private String address; // replaces path
+		private SSLContext sslContext;
 		private int inFlight = 256;
 		private long inFlightBytes = 8 << 20;
 		private Duration timeout = Times.DEFAULT_TIMEOUT;
@@ -37,6 +40,20 @@ public final class Producer implements AutoCloseable {
 		/** Sets the daemon's socket; default as for {@link Client#Client()}. */
 		public Options path(Path path) {
 			this.path = path;
+			this.address = null;
+			return this;
+		}
+
+		/** Sets weir+tls://HOST:PORT or a socket's path. Unlike {@link #path}, it takes the former on Windows too. */
+		public Options address(String address) {
+			this.path = null;
+			this.address = address;
+			return this;
+		}
+
+		/** Sets the client's certificate and the trusted CAs for a remote daemon; default the WEIR_TLS variables. */
+		public Options sslContext(SSLContext sslContext) {
+			this.sslContext = sslContext;
 			return this;
 		}
 
@@ -82,7 +99,7 @@ public final class Producer implements AutoCloseable {
 	/** How long the end of the JVM waits for a daemon that is down or nacks. */
 	private static final long EXIT_NANOS = 5_000_000_000L;
 
-	private final Path path;
+	private final Address address;
 	private final Duration timeout;
 	volatile long timeoutNanos; // applies to future sessions
 	private final Pipeline pipeline;
@@ -99,6 +116,7 @@ public final class Producer implements AutoCloseable {
 	private final Resender resender;
 	private Session session;
 	private long retryAt = System.nanoTime();
+	private long failedAt = retryAt; // when the last connection or attempt ended
 
 	/** Creates a producer with the default options. */
 	public Producer() {
@@ -107,7 +125,8 @@ public final class Producer implements AutoCloseable {
 
 	/** Creates a producer, which connects on demand. */
 	public Producer(Options options) {
-		path = Connection.path(options.path, System.getenv());
+		address = options.path != null ? Address.of(options.path, options.sslContext, System.getenv())
+				: Address.parse(options.address, options.sslContext, System.getenv());
 		timeout = options.timeout;
 		timeoutNanos = Times.positiveNanos(options.timeout, "timeout");
 		resender = new Resender(options.numbered, timeoutNanos);
@@ -175,7 +194,7 @@ public final class Producer implements AutoCloseable {
 	private Standing ask(byte[] question, Client.Parser<Standing> parser) throws WeirException {
 		long deadline = System.nanoTime() + timeoutNanos;
 		while (true) {
-			try (Client client = new Client(path, timeout)) {
+			try (Client client = new Client(timeout, address)) {
 				return client.call(MessageType.PUSH_NUMBERED, question, parser);
 			} catch (WeirException.Refused e) {
 				Reason reason = Reason.of(e.reason());
@@ -193,6 +212,32 @@ public final class Producer implements AutoCloseable {
 				}
 			}
 		}
+	}
+
+	/** Like {@link #push(byte[], Durability, Duration)}, with DURABLE and the configured timeout. */
+	public void push(byte[] payload) throws WeirException {
+		push(payload, timeout);
+	}
+
+	/** Like {@link #push(byte[], Durability, Duration)}, with DURABLE. */
+	public void push(byte[] payload, Duration wait) throws WeirException {
+		push(payload, Durability.DURABLE, wait);
+	}
+
+	/**
+	 * Stores a record of 1 byte to 16 MiB, and returns at its ack. It is the call for a request handler:
+	 * concurrent calls share a commit. It waits through a restart of the daemon, for at most wait. An interrupt
+	 * ends the call as the timeout does, and stays set.
+	 *
+	 * @throws WeirException whose {@link WeirException#mayBeStored} is false for Refused, NotSent and Closed,
+	 *     and true for UnknownOutcome
+	 */
+	public void push(byte[] payload, Durability durability, Duration wait) throws WeirException {
+		checkNotInCallback();
+		long nanos = Times.nanos(wait);
+		Push push = new Push(Requests.draft(payload, durability));
+		pipeline.add(push);
+		push.await(nanos, pipeline, resender);
 	}
 
 	/** Like {@link #sendAt(byte[], byte[], Consumer)}, without a callback: see {@link #send(byte[])}. */
@@ -271,7 +316,7 @@ public final class Producer implements AutoCloseable {
 				String why = resender.explain("the program ended before the producer was closed");
 				lost.add(new WeirException.Closed(why), pipeline.pending());
 			}
-			lost.check(path);
+			lost.check(address);
 		} catch (InterruptedException e) {
 			Thread.currentThread().interrupt();
 		} catch (UncheckedIOException e) {
@@ -287,7 +332,7 @@ public final class Producer implements AutoCloseable {
 	public boolean flush(Duration wait) throws InterruptedException {
 		checkNotInCallback();
 		boolean all = pipeline.await(Times.nanos(wait));
-		unflushed.check(path);
+		unflushed.check(address);
 		return all;
 	}
 
@@ -311,7 +356,7 @@ public final class Producer implements AutoCloseable {
 		boolean all = false;
 		boolean interrupted = false;
 		try {
-			all = pipeline.await(Times.nanos(wait));
+			all = pipeline.awaitEmpty(Times.nanos(wait));
 		} catch (InterruptedException e) {
 			interrupted = true;
 		}
@@ -331,7 +376,7 @@ public final class Producer implements AutoCloseable {
 		} catch (IllegalStateException e) {
 			exiting = true;
 		}
-		failed.check(path);
+		failed.check(address);
 		return all;
 	}
 
@@ -369,13 +414,17 @@ public final class Producer implements AutoCloseable {
 	}
 
 	private void connectOrWait() throws IOException {
-		if (!pipeline.hasWaiting()) {
+		boolean pushes = pipeline.hasPushes();
+		if (!pushes && !pipeline.hasWaiting()) {
 			if (pipeline.park(true)) {
 				Connection.select(selector, Times.FOREVER_NANOS);
 			}
 			return;
 		}
 		long pause = retryAt - System.nanoTime();
+		if (pushes) {
+			pause = Math.min(pause, failedAt + Push.RECONNECT_NANOS - System.nanoTime());
+		}
 		if (pause > 0) {
 			if (pipeline.park(false)) {
 				Connection.select(selector, pause);
@@ -383,17 +432,25 @@ public final class Producer implements AutoCloseable {
 			return;
 		}
 		try {
-			session = new Session(new Connection(path, selector), pipeline, resender, timeoutNanos);
+			session = new Session(new Connection(address, selector), pipeline, resender, timeoutNanos);
 		} catch (WeirException e) {
 			resender.unreachable(e);
-			retryAt = System.nanoTime() + backoff.nanosAfter(false);
+			if ("0".equals(System.getenv("WEIR_CONNECT_RETRY"))) {
+				pipeline.rejectPushes(() -> Push.notSent(e));
+			}
+			backOff(false);
 		}
 	}
 
 	private void closeSession(WeirException error) {
 		boolean progressed = session.end(error);
 		session = null;
-		retryAt = System.nanoTime() + backoff.nanosAfter(progressed);
+		backOff(progressed);
+	}
+
+	private void backOff(boolean progressed) {
+		failedAt = System.nanoTime();
+		retryAt = failedAt + backoff.nanosAfter(progressed);
 	}
 
 	private void abandon() {
@@ -401,6 +458,7 @@ public final class Producer implements AutoCloseable {
 		var unanswered = new WeirException.UnknownOutcome(
 				resender.explain("the producer was closed before the reply arrived"), null);
 		var unsent = new WeirException.Closed(resender.explain("the producer was closed before the record was sent"));
+		pipeline.rejectPushes(() -> new WeirException.Closed(unsent.text()));
 		if (session != null) {
 			closeSession(unanswered);
 		}

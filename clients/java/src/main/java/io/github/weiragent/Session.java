@@ -51,8 +51,12 @@ final class Session {
 	/** Writes and reads without blocking. Returns a fatal error, or null. */
 	WeirException step() {
 		WeirException error = null;
-		if (inFlight.isEmpty() && pipeline.hasWaiting()) {
+		boolean pushes = pipeline.hasPushes();
+		if (inFlight.isEmpty() && (pushes || pipeline.hasWaiting())) {
 			error = read(); // detect EOF, or unsolicited data that would pass for a reply
+		}
+		if (error == null && pushes && wantsRecords()) {
+			pipeline.admitPushes();
 		}
 		if (error == null) {
 			error = write();
@@ -114,6 +118,7 @@ final class Session {
 		}
 		if (ending == Ending.FENCED) {
 			pipeline.fence();
+			pipeline.rejectPushes(() -> Push.notSent(error));
 			while (pipeline.hasWaiting()) {
 				report(pipeline.take(Integer.MAX_VALUE), Outcome.of(error));
 			}

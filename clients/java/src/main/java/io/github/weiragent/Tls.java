@@ -30,9 +30,6 @@ import javax.net.ssl.TrustManagerFactory;
 
 /** TLS over a non-blocking socket (docs/reference/wire.md, "Over the network"). Not thread-safe. */
 final class Tls {
-	/** weir+tls:// as normalized by Path. */
-	static final String SCHEME = "weir+tls:/";
-
 	private static final int CONNECT_MILLIS = 10_000;
 	private static final char[] NO_PASSWORD = {};
 
@@ -52,8 +49,8 @@ final class Tls {
 		plain = ByteBuffer.allocate(engine.getSession().getApplicationBufferSize()).limit(0);
 	}
 
-	/** Connects the channel to HOST:PORT and authenticates. */
-	static Tls connect(SocketChannel channel, String address) throws IOException {
+	/** Connects the channel to HOST:PORT and authenticates, with the environment variables if given is null. */
+	static Tls connect(SocketChannel channel, String address, SSLContext given) throws IOException {
 		int colon = address.lastIndexOf(':');
 		if (colon < 1) {
 			throw new IOException("the address is not weir+tls://HOST:PORT");
@@ -62,7 +59,7 @@ final class Tls {
 		int port = Integer.parseInt(address.substring(colon + 1));
 		SSLEngine engine;
 		try {
-			engine = context().createSSLEngine(host, port);
+			engine = (given != null ? given : context("WEIR_TLS_")).createSSLEngine(host, port);
 		} catch (GeneralSecurityException | IllegalArgumentException e) {
 			throw new IOException("WEIR_TLS_CA, WEIR_TLS_CERT, WEIR_TLS_KEY: " + e.getMessage(), e);
 		}
@@ -201,18 +198,19 @@ final class Tls {
 		}
 	}
 
-	private static SSLContext context() throws GeneralSecurityException, IOException {
+	/** Reads the files in the variables whose names are prefix followed by CA, CERT and KEY. */
+	static SSLContext context(String prefix) throws GeneralSecurityException, IOException {
 		KeyStore own = KeyStore.getInstance("PKCS12");
 		own.load(null, null);
-		own.setKeyEntry("weir", key(file("WEIR_TLS_KEY")), NO_PASSWORD, certificates(file("WEIR_TLS_CERT")));
+		own.setKeyEntry("weir", key(file(prefix + "KEY")), NO_PASSWORD, certificates(file(prefix + "CERT")));
 		KeyManagerFactory keys = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
 		keys.init(own, NO_PASSWORD);
 		KeyStore authorities = null; // null selects the JVM's trust store
-		String ca = System.getenv("WEIR_TLS_CA");
+		String ca = System.getenv(prefix + "CA");
 		if (ca != null && !ca.isEmpty()) {
 			authorities = KeyStore.getInstance("PKCS12");
 			authorities.load(null, null);
-			for (Certificate c : certificates(file("WEIR_TLS_CA"))) {
+			for (Certificate c : certificates(file(prefix + "CA"))) {
 				authorities.setCertificateEntry("ca" + authorities.size(), c);
 			}
 		}

@@ -20,6 +20,12 @@ public abstract sealed class WeirException extends IOException {
 		return State.UNKNOWN;
 	}
 
+	/** Returns false if the record is certainly not stored, and never will be unless it is pushed again. */
+	public boolean mayBeStored() {
+		boolean unsent = this instanceof NotSent || this instanceof ConnectFailed || this instanceof Closed;
+		return !unsent && state() != State.REFUSED;
+	}
+
 	/**
 	 * The record or batch was permanently refused and is not stored. Do not resend it unchanged.
 	 * Client-side validation uses the same reasons as the daemon.
@@ -87,6 +93,15 @@ public abstract sealed class WeirException extends IOException {
 		private static final long serialVersionUID = 1;
 
 		ConnectFailed(String text, Throwable cause) {
+			super(text, cause);
+		}
+	}
+
+	/** A producer's push ended before its record was sent. Pushing it again cannot store it twice. */
+	public static final class NotSent extends Transient {
+		private static final long serialVersionUID = 1;
+
+		NotSent(String text, Throwable cause) {
 			super(text, cause);
 		}
 	}

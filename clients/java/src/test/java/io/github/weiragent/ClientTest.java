@@ -435,9 +435,10 @@ class ClientTest {
 
 	@Test
 	void theDefaultPath() {
-		assertEquals(Path.of("/run/w.sock"), Connection.path(null, Map.of("WEIR_SOCKET", "/run/w.sock")));
-		assertEquals(Path.of("weir-data/weir.sock"), Connection.path(null, Map.of("WEIR_SOCKET", "")));
-		assertEquals(Path.of("weir-data/weir.sock"), Connection.path(null, Map.of()));
-		assertEquals(Path.of("/given"), Connection.path(Path.of("/given"), Map.of("WEIR_SOCKET", "/run/w.sock")));
+		assertEquals(Path.of("/run/w.sock"), Address.of(null, null, Map.of("WEIR_SOCKET", "/run/w.sock")).socket());
+		assertEquals(Path.of("weir-data/weir.sock"), Address.of(null, null, Map.of("WEIR_SOCKET", "")).socket());
+		assertEquals(Path.of("weir-data/weir.sock"), Address.of(null, null, Map.of()).socket());
+		assertEquals(Path.of("/given"),
+				Address.of(Path.of("/given"), null, Map.of("WEIR_SOCKET", "/run/w.sock")).socket());
 	}
 }

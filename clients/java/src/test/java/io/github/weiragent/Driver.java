@@ -12,6 +12,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Locale;
+import java.util.concurrent.CompletableFuture;
 import org.apache.logging.log4j.LogManager;
 import org.apache.logging.log4j.core.config.Configurator;
 import org.slf4j.LoggerFactory;
@@ -61,6 +62,14 @@ final class Driver {
 			}
 			case "producer", "simple" ->
 				producer = new Producer(new Producer.Options().timeout(Duration.ofMillis(Long.parseLong(words[1]))));
+			case "handler" ->
+				producer = new Producer(new Producer.Options().backoff(Duration.ofHours(1), Duration.ofHours(1)));
+			case "call" -> {
+				return call(Long.parseLong(words[1]), words[2]);
+			}
+			case "calls" -> {
+				return calls(Integer.parseInt(words[1]));
+			}
 			case "add" -> producer.send(words[1].getBytes(UTF_8));
 			case "check", "close" -> {
 				return finish(words[0].equals("close"));
@@ -102,6 +111,24 @@ final class Driver {
 			}
 		}
 		return "ok";
+	}
+
+	private String call(long millis, String text) {
+		try {
+			producer.push(text.getBytes(UTF_8), Duration.ofMillis(millis));
+			return "acked";
+		} catch (WeirException e) {
+			return e.state() == State.REFUSED || e.mayBeStored() ? name(e.state()) : "unsent";
+		}
+	}
+
+	private String calls(int count) {
+		List<CompletableFuture<String>> states = new ArrayList<>();
+		for (int n = 1; n <= count; n++) {
+			String text = "event " + n;
+			states.add(CompletableFuture.supplyAsync(() -> call(60_000, text), task -> new Thread(task).start()));
+		}
+		return states.stream().map(CompletableFuture::join).filter(s -> !s.equals("acked")).findFirst().orElse("ok");
 	}
 
 	private String finish(boolean close) throws InterruptedException {

@@ -305,7 +305,8 @@ class ProducerTest {
 		Tally tally = new Tally();
 		Pipeline pipeline = new Pipeline(10, 1000, () -> {});
 		try (FakeServer server = new FakeServer(handler); Selector selector = Selector.open()) {
-			Session session = new Session(new Connection(server.path, selector), pipeline, new Resender(false, 0),
+			Address address = new Address(server.path, null, null);
+			Session session = new Session(new Connection(address, selector), pipeline, new Resender(false, 0),
 					WATCHDOG.toNanos());
 			FakeServer.await(sent);
 			pipeline.add(new Pipeline.Entry(Requests.push(MessageType.PUSH, payload(0), Durability.DURABLE),
