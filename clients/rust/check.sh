@@ -15,6 +15,6 @@ cargo test --quiet --all-features -- --test-threads=1 --nocapture
 echo "conformance vectors, Rust:"
 "${conformance[@]}" run -strict -- target/debug/examples/codec_lines
 "${conformance[@]}" client -- target/debug/examples/driver
-"${conformance[@]}" client -run ^client/ -- target/debug/examples/driver tokio
+"${conformance[@]}" client -run '^(client|push)/' -- target/debug/examples/driver tokio
 ../foreign.sh target/debug/examples/health
-../tls.sh target/debug/examples/health
+ARGUMENTS=1 ../tls.sh target/debug/examples/health

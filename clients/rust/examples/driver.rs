@@ -1,11 +1,11 @@
-//! The driver for `conformance client`. With the argument "tokio", it pushes with `AsyncClient`.
+//! The driver for `conformance client`. With the argument "tokio", it pushes with `AsyncClient` and `push_async`.
 //! With "once NAME COUNT", it is the program for `make once`.
 
 use std::sync::mpsc;
 use std::time::Duration;
 
 use tracing_subscriber::fmt::writer::MakeWriterExt;
-use weir::{default_path, Client, Durability, Error, LogOptions, LogWriter, Producer, ProducerOptions};
+use weir::{default_path, Client, Durability, Error, LogOptions, LogWriter, Producer, ProducerOptions, SharedProducer};
 
 type Push = Box<dyn FnMut(&str) -> Result<(), Error>>;
 
@@ -28,6 +28,35 @@ fn client(timeout: Duration) -> Push {
     }
     let mut client = Client::new(default_path()).with_timeout(timeout);
     Box::new(move |text| client.push(Durability::Durable, text.as_bytes()))
+}
+
+fn call(producer: &SharedProducer, millis: u64, text: &str) -> &'static str {
+    match handler_push(producer, text.as_bytes(), Duration::from_millis(millis)) {
+        Ok(()) => "acked",
+        Err(Error::Refused { .. }) => "refused",
+        Err(e) if e.may_be_stored() => "unknown",
+        Err(_) => "unsent",
+    }
+}
+
+fn handler_push(producer: &SharedProducer, record: &[u8], timeout: Duration) -> Result<(), Error> {
+    #[cfg(feature = "tokio")]
+    if std::env::args().any(|a| a == "tokio") {
+        fn sendable<F: Send>(future: F) -> F {
+            future
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+        return runtime.block_on(sendable(producer.push_async(record, timeout)));
+    }
+    producer.push(record, timeout)
+}
+
+fn calls(producer: &SharedProducer, count: u64) -> &'static str {
+    std::thread::scope(|scope| {
+        let spawn = |n| scope.spawn(move || call(producer, 60_000, &format!("event {n}")));
+        let threads: Vec<_> = (1..=count).map(spawn).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).find(|state| *state != "acked").unwrap_or("ok")
+    })
 }
 
 /// Runs `child` in a forked process that ends with `_exit`, and returns its result.
@@ -88,11 +117,16 @@ fn main() {
     }
     let (report, outcomes) = mpsc::channel();
     let (mut push, mut producer, mut next) = (client(Duration::ZERO), None, 1);
+    let mut handler = None;
     for line in std::io::stdin().lines().map(Result::unwrap) {
         let words: Vec<&str> = line.split(' ').collect();
         let number = |i: usize| words[i].parse::<u64>().unwrap();
         let mut answer = "ok".to_owned();
         match words[0] {
+            "handler" => handler = Some(SharedProducer::new(ProducerOptions::new(default_path()))),
+            "call" => answer = call(handler.as_ref().unwrap(), number(1), words[2]).into(),
+            "calls" => answer = calls(handler.as_ref().unwrap(), number(1)).into(),
+            "send" | "resume" | "close" if handler.is_some() => answer = "skip".into(), // a SharedProducer has none
             "client" => push = client(Duration::from_millis(number(1))),
             "push" => answer = STATES[state(&push(words[1]))].into(),
             "fork" if std::env::args().len() == 1 => answer = STATES[forked(|| state(&push(words[1])))].into(),

@@ -25,6 +25,7 @@ use crate::{dial, request};
 pub struct AsyncClient {
     path: PathBuf,
     timeout: Duration,
+    tls: dial::Tls,
     stream: Option<UnixStream>, // only while it has no request in flight
     pid: u32,                   // the process that opened stream
 }
@@ -32,12 +33,19 @@ pub struct AsyncClient {
 impl AsyncClient {
     /// Creates a client for the daemon at `path`. It connects on first use.
     pub fn new(path: impl Into<PathBuf>) -> AsyncClient {
-        AsyncClient { path: path.into(), timeout: DEFAULT_TIMEOUT, stream: None, pid: 0 }
+        AsyncClient { path: path.into(), timeout: DEFAULT_TIMEOUT, tls: dial::Tls::default(), stream: None, pid: 0 }
     }
 
     /// Bounds each call; 30 seconds by default.
     pub fn with_timeout(mut self, timeout: Duration) -> AsyncClient {
         self.timeout = timeout;
+        self
+    }
+
+    /// See [`Client::with_tls`](crate::Client::with_tls).
+    #[cfg(feature = "tls")]
+    pub fn with_tls(mut self, config: std::sync::Arc<rustls::ClientConfig>) -> AsyncClient {
+        self.tls = dial::Tls::new(config);
         self
     }
 
@@ -97,7 +105,8 @@ impl AsyncClient {
         }
         loop {
             let path = self.path.clone();
-            let dialed = tokio::task::spawn_blocking(move || dial::connect(&path)).await;
+            let tls = self.tls.clone();
+            let dialed = tokio::task::spawn_blocking(move || dial::connect(&path, &tls)).await;
             match dialed.unwrap_or_else(|e| Err(Error::protocol(format!("connect: {e}")))) {
                 Ok(stream) => {
                     let stream = stream.set_nonblocking(true).and_then(|()| UnixStream::from_std(stream));

@@ -24,6 +24,7 @@ pub fn default_path() -> PathBuf {
 pub struct Client {
     path: PathBuf,
     timeout: Duration,
+    pub(crate) tls: dial::Tls,
     stream: Option<UnixStream>,
     pid: u32,      // the process that opened stream
     patient: bool, // retry connecting
@@ -36,12 +37,21 @@ impl Client {
     /// Creates a client for the daemon at `path`. It connects on first use.
     pub fn new(path: impl Into<PathBuf>) -> Client {
         let (path, timeout) = (path.into(), DEFAULT_TIMEOUT);
-        Client { path, timeout, stream: None, pid: 0, patient: true, buf: Vec::new(), connections: 0 }
+        let tls = dial::Tls::default();
+        Client { path, timeout, tls, stream: None, pid: 0, patient: true, buf: Vec::new(), connections: 0 }
     }
 
     /// Bounds each call; 30 seconds by default.
     pub fn with_timeout(mut self, timeout: Duration) -> Client {
         self.timeout = timeout.max(Duration::from_millis(1));
+        self
+    }
+
+    /// Sets the client's certificate and the trusted CAs for a path of the form `weir+tls://HOST:PORT`, in place
+    /// of the `WEIR_TLS` variables.
+    #[cfg(feature = "tls")]
+    pub fn with_tls(mut self, config: std::sync::Arc<rustls::ClientConfig>) -> Client {
+        self.tls = dial::Tls::new(config);
         self
     }
 
@@ -92,7 +102,7 @@ impl Client {
             return Ok(stream);
         }
         loop {
-            match dial::connect(&self.path) {
+            match dial::connect(&self.path, &self.tls) {
                 Err(e) if self.patient && dial::worth_retrying(&e, deadline) => std::thread::sleep(dial::RETRY),
                 result => return result.inspect(|_| self.connections += 1),
             }

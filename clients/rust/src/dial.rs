@@ -17,12 +17,31 @@ pub(crate) const RETRY: Duration = Duration::from_millis(20);
 #[cfg(feature = "tls")]
 const TLS_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The TLS settings of a client. By default, the environment variables name the certificates.
+#[derive(Clone, Default)]
+pub(crate) struct Tls {
+    #[cfg(feature = "tls")]
+    config: Option<std::sync::Arc<rustls::ClientConfig>>,
+}
+
+// Nothing changes the configuration, so it need not cost the clients their unwind safety.
+impl std::panic::UnwindSafe for Tls {}
+impl std::panic::RefUnwindSafe for Tls {}
+
+#[cfg(feature = "tls")]
+impl Tls {
+    pub(crate) fn new(config: std::sync::Arc<rustls::ClientConfig>) -> Tls {
+        Tls { config: Some(config) }
+    }
+}
+
 /// Connects once.
-pub(crate) fn connect(path: &Path) -> Result<UnixStream, Error> {
+#[cfg_attr(not(feature = "tls"), allow(unused_variables))]
+pub(crate) fn connect(path: &Path, tls: &Tls) -> Result<UnixStream, Error> {
     let failed = |e| Error::io(&format!("connect to {}", path.display()), e);
     if let Some(address) = path.to_str().and_then(|p| p.strip_prefix("weir+tls://")) {
         #[cfg(feature = "tls")]
-        return crate::tls::connect(address, TLS_TIMEOUT).map_err(failed);
+        return crate::tls::connect(address, TLS_TIMEOUT, tls.config.clone()).map_err(failed);
         #[cfg(not(feature = "tls"))]
         return Err(Error::Invalid(format!("connect to {address}: this client was built without the tls feature")));
     }
@@ -36,7 +55,12 @@ pub(crate) fn worth_retrying(error: &Error, deadline: Instant) -> bool {
     let Error::Unknown { source: Some(e), .. } = error else { return false };
     matches!(e.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused | ErrorKind::Interrupted)
         && Instant::now() + RETRY < deadline
-        && !std::env::var_os("WEIR_CONNECT_RETRY").is_some_and(|value| value == "0")
+        && retries()
+}
+
+/// Reports whether a call waits for a daemon that is down.
+pub(crate) fn retries() -> bool {
+    !std::env::var_os("WEIR_CONNECT_RETRY").is_some_and(|value| value == "0")
 }
 
 /// Reports whether a connection is open and has no input, which would be mistaken for a reply.

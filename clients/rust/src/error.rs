@@ -35,6 +35,9 @@ pub enum Error {
         /// The error of the first.
         first: Box<Error>,
     },
+    /// A [`SharedProducer`](crate::SharedProducer)'s push ended before its record was sent. Pushing it again
+    /// cannot store it twice.
+    NotSent(String),
 }
 
 /// Counts records that were not acked.
@@ -53,12 +56,17 @@ impl Failures {
 }
 
 impl Error {
-    /// Reports whether the outcome is unknown, in which case the record should be resent.
+    /// Reports whether the outcome is unknown or the record was not sent, in which case it should be resent.
     pub fn may_retry(&self) -> bool {
         match self {
             Error::NotAcked { first, .. } => first.may_retry(),
-            _ => matches!(self, Error::Transient | Error::Unknown { .. }),
+            _ => matches!(self, Error::Transient | Error::Unknown { .. } | Error::NotSent(_)),
         }
+    }
+
+    /// Returns false if the record is certainly not stored, and never will be unless it is pushed again.
+    pub fn may_be_stored(&self) -> bool {
+        !matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::NotSent(_))
     }
 
     /// Returns the message without the crate's prefix.
@@ -94,6 +102,7 @@ impl Error {
             }
             Error::Transient => Error::Transient,
             Error::Fenced => Error::Fenced,
+            Error::NotSent(why) => Error::NotSent(why.clone()),
             Error::NotAcked { count, first } => Error::NotAcked { count: *count, first: Box::new(first.duplicate()) },
             Error::Unknown { why, .. } => Error::protocol(why.clone()),
         }
@@ -103,7 +112,7 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Error::Invalid(why) => write!(f, "weir: {why}"),
+            Error::Invalid(why) | Error::NotSent(why) => write!(f, "weir: {why}"),
             Error::Refused { daemon_version: Some(theirs), .. } => write!(
                 f,
                 "weir: the daemon is on wire version {theirs}; this client is built for version {VERSION}: \

@@ -2,8 +2,8 @@
 //! delivered.
 //!
 //! [`Client`] sends one frame at a time and waits for the reply. [`Producer`] keeps many frames in
-//! flight, reconnects automatically, and reports each record's outcome in order. [`codec`]
-//! implements weir wire v1 on byte slices, without I/O.
+//! flight, reconnects automatically, and reports each record's outcome in order. Request handlers
+//! use a [`SharedProducer`]. [`codec`] implements weir wire v1 on byte slices, without I/O.
 //!
 //! An ack means *stored*, not delivered. A producer resends by itself, and weir stores each of its
 //! records once. After [`Error::Transient`] or [`Error::Unknown`] the record may or may not be
@@ -22,6 +22,9 @@
 #![deny(unsafe_code)]
 #![warn(missing_docs)]
 
+#[cfg(not(unix))]
+compile_error!("weir-client needs a Unix system, such as Linux or macOS; on Windows, build it in WSL");
+
 #[cfg(feature = "tokio")]
 mod async_client;
 mod client;
@@ -35,6 +38,7 @@ mod log_queue;
 mod per_process;
 mod producer;
 mod request;
+mod shared_producer;
 #[cfg(feature = "tls")]
 mod tls;
 mod window;
@@ -47,4 +51,8 @@ pub use codec::{Coordinate, Durability};
 pub use error::Error;
 pub use log::{LogOptions, LogWriter};
 pub use producer::{Outcome, Producer, ProducerOptions};
+/// The version of rustls whose `ClientConfig` the `with_tls` methods take.
+#[cfg(feature = "tls")]
+pub use rustls;
+pub use shared_producer::SharedProducer;
 pub use writer::Standing;

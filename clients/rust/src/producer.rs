@@ -1,5 +1,6 @@
 use std::cell::Cell;
 use std::collections::hash_map::RandomState;
+use std::collections::VecDeque;
 use std::hash::{BuildHasher, Hasher};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::PathBuf;
@@ -82,6 +83,7 @@ pub struct Producer<T: Send + 'static> {
     shared: Arc<Shared<T>>,
     thread: Option<thread::JoinHandle<()>>, // started by the first record
     pid: u32,                               // the process that shared and thread belong to
+    tls: dial::Tls,
 }
 
 struct Shared<T> {
@@ -94,6 +96,9 @@ struct Shared<T> {
 
 struct State<T> {
     window: Window<T>,
+    // The records of a SharedProducer wait here until a connection is about to write them. Until then they have
+    // no number, so a caller can withdraw its record, and then knows that it is not stored.
+    pushes: VecDeque<(Vec<u8>, T)>,
     unreported: usize, // records whose callback has not returned
     parked: bool,      // the thread waits for work
     closed: bool,
@@ -106,13 +111,78 @@ impl<T: Send + 'static> Producer<T> {
     /// Creates a producer that passes each outcome to `report`, from a background thread or from
     /// `send`. `report` must not use the producer.
     pub fn new(options: ProducerOptions, report: impl Fn(Outcome<T>) + Send + Sync + 'static) -> Self {
-        Producer { shared: Shared::new(options, Some(Arc::new(report))), thread: None, pid: std::process::id() }
+        Self::around(Shared::new(options, Some(Arc::new(report))))
     }
 
     /// Creates a producer whose [`Producer::try_flush`] and [`Producer::close`] fail if a record was not
     /// acked. It has no use for tags, so pass `()`.
     pub fn without_callback(options: ProducerOptions) -> Self {
-        Producer { shared: Shared::new(options, None), thread: None, pid: std::process::id() }
+        Self::around(Shared::new(options, None))
+    }
+
+    fn around(shared: Arc<Shared<T>>) -> Self {
+        Producer { shared, thread: None, pid: std::process::id(), tls: dial::Tls::default() }
+    }
+
+    /// See [`Client::with_tls`]. Call it before the first `send`.
+    #[cfg(feature = "tls")]
+    pub fn with_tls(mut self, config: Arc<rustls::ClientConfig>) -> Self {
+        self.tls = dial::Tls::new(config);
+        self
+    }
+
+    /// Creates the producer behind a `SharedProducer`. Each call has its own timeout, so it gives up no record.
+    pub(crate) fn for_pushes(
+        options: ProducerOptions,
+        tls: dial::Tls,
+        report: impl Fn(Outcome<T>) + Send + Sync + 'static,
+    ) -> Self {
+        let mut producer = Self::new(options, report);
+        producer.tls = tls;
+        producer.shared.lock().window.persistent = true;
+        producer
+    }
+
+    /// Queues a record that [`Producer::withdraw_push`] can take back until it is sent. It does not block.
+    pub(crate) fn queue_push(&mut self, payload: &[u8], tag: T) -> Result<(), Error> {
+        if self.thread.is_none() {
+            self.start_thread().map_err(|e| Error::NotSent(format!("start a thread: {e}")))?;
+        }
+        let mut state = self.shared.lock();
+        state.pushes.push_back((payload.to_vec(), tag));
+        state.unreported += 1;
+        // Otherwise the thread writes the pushes together, after the next reply or the linger.
+        if state.window.len() == 0 {
+            self.shared.admit_pushes(&mut state);
+            state.window.write();
+        }
+        if std::mem::take(&mut state.parked) {
+            self.shared.work.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Removes the queued push whose tag `matches`, and reports whether there was one.
+    pub(crate) fn withdraw_push(&self, matches: impl Fn(&T) -> bool) -> bool {
+        let mut state = self.shared.lock();
+        let Some(at) = state.pushes.iter().position(|(_, tag)| matches(tag)) else { return false };
+        state.pushes.remove(at);
+        state.unreported -= 1;
+        self.shared.reported.notify_all();
+        true
+    }
+
+    /// Adds to `text` what holds up the records.
+    pub(crate) fn explain(&self, text: &str) -> String {
+        self.shared.held_up(&self.shared.lock(), text).text()
+    }
+
+    fn start_thread(&mut self) -> std::io::Result<()> {
+        exit::register(Arc::<Shared<T>>::downgrade(&self.shared));
+        let shared = Arc::clone(&self.shared);
+        let tls = self.tls.clone();
+        self.thread = Some(thread::Builder::new().name("weir-producer".into()).spawn(move || shared.run(&tls))?);
+        Ok(())
     }
 
     /// Names the producer, and returns the number of the last record that weir has under that name, or
@@ -156,6 +226,7 @@ impl<T: Send + 'static> Producer<T> {
         let deadline = dial::deadline(options.timeout);
         loop {
             let mut client = Client::new(&options.path).with_timeout(options.timeout);
+            client.tls = self.tls.clone();
             match client.push_numbered(named, Writer::question, Writer::answer) {
                 Err(e) if e.may_retry() && client.connections > 0 && Instant::now() < deadline => {
                     thread::sleep(dial::RETRY)
@@ -185,10 +256,8 @@ impl<T: Send + 'static> Producer<T> {
             return Err(Error::Invalid("a position needs a name; call resume_position first".into()));
         }
         if self.thread.is_none() {
-            exit::register(Arc::<Shared<T>>::downgrade(&self.shared));
-            let shared = Arc::clone(&self.shared);
-            match thread::Builder::new().name("weir-producer".into()).spawn(move || shared.run()) {
-                Ok(thread) => self.thread = Some(thread),
+            match self.start_thread() {
+                Ok(()) => {}
                 Err(e) if self.shared.lock().window.persistent => {
                     return Err(Error::Invalid(format!("start a thread: {e}")));
                 }
@@ -315,6 +384,7 @@ impl<T> Shared<T> {
         let window = Window::new(options.durability, options.timeout);
         let state = State {
             window,
+            pushes: VecDeque::new(),
             unreported: 0,
             parked: false,
             closed: false,
@@ -352,8 +422,23 @@ impl<T> Shared<T> {
         })
     }
 
+    /// Moves queued pushes into the window, as far as it has room and can write them.
+    fn admit_pushes(&self, state: &mut State<T>) {
+        if state.pushes.is_empty() || !state.window.writable() {
+            return;
+        }
+        while let Some((payload, tag)) = state.pushes.pop_front() {
+            let window = &mut state.window;
+            let fits = window.len() < self.options.window && window.bytes() + OVERHEAD + payload.len() <= WINDOW_BYTES;
+            if window.len() > 0 && !fits {
+                return state.pushes.push_front((payload, tag));
+            }
+            window.add(&payload, &[], tag);
+        }
+    }
+
     /// Connects, writes, reads and reports until the producer is dropped.
-    fn run(&self) {
+    fn run(&self, tls: &dial::Tls) {
         let mut backoff = Duration::ZERO;
         while let Some(mut state) = self.await_work() {
             if let Some(stream) = state.window.stream.clone() {
@@ -363,6 +448,7 @@ impl<T> Shared<T> {
                 let _ = poll(&mut [PollFd::new(&*stream, flags)], Some(&linger)); // read finds any fault
                 state = self.lock();
                 state.window.read();
+                self.admit_pushes(&mut state);
                 state.window.write();
             } else {
                 if std::mem::take(&mut state.window.answered) {
@@ -370,7 +456,7 @@ impl<T> Shared<T> {
                 }
                 let deadline = state.window.deadline;
                 drop(state);
-                state = self.connect(backoff, deadline);
+                state = self.connect(backoff, deadline, tls);
                 backoff = (backoff * 2).clamp(FIRST_BACKOFF, self.options.max_backoff.max(FIRST_BACKOFF));
             }
             let outcomes = std::mem::take(&mut state.window.outcomes);
@@ -382,7 +468,7 @@ impl<T> Shared<T> {
     /// Waits for a record without an outcome. Returns `None` once the producer is dropped.
     fn await_work(&self) -> Option<MutexGuard<'_, State<T>>> {
         let mut state = self.lock();
-        while state.window.len() == 0 {
+        while state.window.len() == 0 && state.pushes.is_empty() {
             if state.closed {
                 return None;
             }
@@ -393,11 +479,11 @@ impl<T> Shared<T> {
     }
 
     /// Pauses, and tries to connect. Fails the records if there is no point in another attempt.
-    fn connect(&self, backoff: Duration, deadline: Instant) -> MutexGuard<'_, State<T>> {
+    fn connect(&self, backoff: Duration, deadline: Instant, tls: &dial::Tls) -> MutexGuard<'_, State<T>> {
         let jitter = (RandomState::new().build_hasher().finish() >> 11) as f64 / (1u64 << 54) as f64;
         let left = deadline.saturating_duration_since(Instant::now());
         thread::sleep(backoff.mul_f64(1.0 - jitter).min(left));
-        let connected = dial::connect(&self.options.path)
+        let connected = dial::connect(&self.options.path, tls)
             .and_then(|s| s.set_nonblocking(true).map(|()| s).map_err(|e| Error::io("connect", e)));
         let mut state = self.lock();
         match connected {
@@ -406,7 +492,15 @@ impl<T> Shared<T> {
                 state.window.unreachable(&Error::protocol("the daemon closed the connection"), true);
             }
             Ok(stream) => state.window.stream = Some(Arc::new(stream)),
-            Err(e) => state.window.unreachable(&e, !dial::worth_retrying(&e, deadline)),
+            Err(e) => {
+                state.window.unreachable(&e, !dial::worth_retrying(&e, deadline));
+                if !dial::retries() {
+                    for (_, tag) in std::mem::take(&mut state.pushes) {
+                        let result = Err(Error::NotSent(format!("the record was not sent: {}", e.text())));
+                        state.window.outcomes.push(Outcome { tag, result });
+                    }
+                }
+            }
         }
         if left.is_zero() {
             state.window.write(); // lingering would give the daemon time to close this one too

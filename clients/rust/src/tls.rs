@@ -48,10 +48,14 @@ fn config() -> io::Result<ClientConfig> {
 }
 
 /// Connects to `HOST:PORT` and returns a socket that a background thread relays over TLS.
-pub(crate) fn connect(address: &str, timeout: Duration) -> io::Result<UnixStream> {
+pub(crate) fn connect(address: &str, timeout: Duration, given: Option<Arc<ClientConfig>>) -> io::Result<UnixStream> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = ServerName::try_from(host.to_owned()).map_err(|e| other(host, e))?;
-    let mut tls = ClientConnection::new(Arc::new(config()?), name).map_err(|e| other("TLS", e))?;
+    let config = match given {
+        Some(config) => config,
+        None => Arc::new(config()?),
+    };
+    let mut tls = ClientConnection::new(config, name).map_err(|e| other("TLS", e))?;
     let mut last = Error::new(ErrorKind::NotFound, "the host name did not resolve");
     let mut tcp = None;
     for to in address.to_socket_addrs()? {

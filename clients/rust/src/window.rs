@@ -131,6 +131,12 @@ impl<T> Window<T> {
         self.flights.front().is_some_and(|f| f.start < self.written)
     }
 
+    /// Reports whether a record that is added now would be written at once.
+    pub(crate) fn writable(&self) -> bool {
+        let open = |stream: &UnixStream| self.in_flight() || dial::is_idle(stream);
+        !self.blocked && self.stream.as_deref().is_some_and(open)
+    }
+
     pub(crate) fn add(&mut self, payload: &[u8], position: &[u8], tag: T) {
         if self.records.is_empty() {
             (self.deadline, self.failing_since) = (dial::deadline(self.timeout), None);
