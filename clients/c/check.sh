@@ -34,6 +34,8 @@ echo "conformance vectors, C:"
 python3 tests/live.py "$build/release/live"
 "${conformance[@]}" client -- "$build/sanitized/driver"
 ../foreign.sh "$build/user/health"
+gcc -o "$build/static/ssl_ctx" tests/ssl_ctx.c "${flags[@]}"
+ARGUMENTS=1 ../tls.sh "$build/static/ssl_ctx"
 # The second run keeps many frames in flight.
 ../tls.sh "$build/sanitized/health"
 ../tls.sh sh -c '"$0/health" && [ "$("$0/live" "$WEIR_SOCKET" ledger 20000 | wc -l)" -ge 20000 ]' "$build/sanitized"

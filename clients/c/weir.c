@@ -485,14 +485,26 @@ static weir_status check_listener(weir_client *c) {
 		text);
 }
 
+/* The context belongs to the process, because callers allocate the handles, whose size must not change. */
+static struct ssl_ctx_st *ssl_ctx;
+
+weir_status weir_set_ssl_ctx(struct ssl_ctx_st *ctx) {
+	ssl_ctx = ctx;
+#ifdef WEIR_USE_OPENSSL
+	return WEIR_OK;
+#else
+	return WEIR_INVALID;
+#endif
+}
+
 static weir_status connect_tls(weir_client *c, int timeout_ms) {
 #ifdef WEIR_USE_OPENSSL
 	char why[100];
-	c->tls = weir_tls_dial(c->path, timeout_ms, &c->fd, why, sizeof why);
+	c->tls = weir_tls_dial(c->path, ssl_ctx, timeout_ms, &c->fd, why, sizeof why);
 	int sys = errno == ECONNREFUSED ? errno : 0;
 	return c->tls != NULL ? WEIR_OK : fail(c, WEIR_UNKNOWN, sys, "%.50s: %s", c->path, why);
 #else
-	(void)timeout_ms;
+	(void)timeout_ms, (void)ssl_ctx;
 	return fail(c, WEIR_INVALID, 0, "%s: this client was built without TLS (WEIR_USE_OPENSSL)", c->path);
 #endif
 }

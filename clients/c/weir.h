@@ -94,6 +94,14 @@ typedef struct {
  * if path is too long for a socket address. */
 weir_status weir_init(weir_client *c, const char *path, int timeout_ms);
 
+/* weir_set_ssl_ctx makes all later TLS connections of the process use an OpenSSL SSL_CTX, in place of the
+ * WEIR_TLS variables. NULL restores those. The context must hold the client's certificate and the trusted CAs.
+ * The daemon's certificate is always verified. The caller keeps ownership, and may free the context once it
+ * has been replaced. Do not call this function while another thread uses a handle. It returns WEIR_INVALID in
+ * a build without OpenSSL. */
+struct ssl_ctx_st;
+weir_status weir_set_ssl_ctx(struct ssl_ctx_st *ctx);
+
 /* weir_close closes the connection. The handle may be used again. */
 void weir_close(weir_client *c);
 

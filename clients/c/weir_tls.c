@@ -99,14 +99,12 @@ static int dial(const char *host, const char *port, int timeout_ms) {
 	return fd;
 }
 
-static SSL *prepare(const char *host, int fd) {
+static SSL *from_environment(void) {
 	const char *ca = getenv("WEIR_TLS_CA"), *cert = getenv("WEIR_TLS_CERT"), *key = getenv("WEIR_TLS_KEY");
 	SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
 	SSL *tls = NULL;
 	if (ctx == NULL)
 		return NULL;
-	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER, NULL);
-	SSL_CTX_set_mode(ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	if (SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION) == 1 &&
 		(ca != NULL && *ca != 0 ? SSL_CTX_load_verify_locations(ctx, ca, NULL)
 								: SSL_CTX_set_default_verify_paths(ctx)) == 1 &&
@@ -114,8 +112,16 @@ static SSL *prepare(const char *host, int fd) {
 		SSL_CTX_use_PrivateKey_file(ctx, key != NULL ? key : "", SSL_FILETYPE_PEM) == 1)
 		tls = SSL_new(ctx);
 	SSL_CTX_free(ctx); /* tls holds a reference */
+	return tls;
+}
+
+static SSL *prepare(SSL_CTX *given, const char *host, int fd) {
+	SSL *tls = given != NULL ? SSL_new(given) : from_environment();
 	if (tls == NULL)
 		return NULL;
+	/* OpenSSL's default is not to verify, with which anybody could ack records. */
+	SSL_set_verify(tls, SSL_VERIFY_PEER, SSL_get_verify_callback(tls));
+	SSL_set_mode(tls, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER);
 	BIO *b = bio_of(fd);
 	if (b != NULL)
 		SSL_set_bio(tls, b, b);
@@ -142,7 +148,7 @@ static int check_health(SSL *tls) {
 	return 1;
 }
 
-void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, size_t why_len) {
+void *weir_tls_dial(const char *address, SSL_CTX *given, int timeout_ms, int *fd, char *why, size_t why_len) {
 	char host[256];
 	const char *at = address + strlen(WEIR_TLS_SCHEME), *colon = strrchr(at, ':');
 	size_t n = colon == NULL ? 0 : (size_t)(colon - at);
@@ -165,9 +171,9 @@ void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, siz
 		return NULL;
 	}
 	errno = 0;
-	SSL *tls = prepare(host, *fd);
+	SSL *tls = prepare(given, host, *fd);
 	if (tls == NULL)
-		format_error(why, why_len, "WEIR_TLS_CA, WEIR_TLS_CERT, WEIR_TLS_KEY");
+		format_error(why, why_len, given != NULL ? "weir_set_ssl_ctx" : "WEIR_TLS_CA, WEIR_TLS_CERT, WEIR_TLS_KEY");
 	else if (SSL_connect(tls) != 1)
 		format_error(why, why_len, "TLS");
 	else if (!check_health(tls))

@@ -13,8 +13,8 @@
 /* weir_tls_dial connects and authenticates to an address that starts with WEIR_TLS_SCHEME
  * (docs/reference/wire.md, "Over the network"). It returns the connection and stores its non-blocking socket
  * in *fd. On failure it returns NULL and writes the reason to why; errno is ECONNREFUSED if
- * nothing listens. */
-void *weir_tls_dial(const char *address, int timeout_ms, int *fd, char *why, size_t why_len);
+ * nothing listens. If given is NULL, the environment variables name the certificates. */
+void *weir_tls_dial(const char *address, struct ssl_ctx_st *given, int timeout_ms, int *fd, char *why, size_t why_len);
 
 /* weir_tls_send and weir_tls_recv behave like send and recv on a non-blocking socket. */
 ssize_t weir_tls_send(void *tls, const void *b, size_t n);
