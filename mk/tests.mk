@@ -103,7 +103,7 @@ test-32bit: ## vet both programs for 32-bit ARM, and test the WAL and the parser
 		./ingest/... ./drain/deadletter ./weida/wire ./internal/setting ./internal/format/uplink
 	GOARCH=386 $(TEST) ./wab -run '^TestOffsetsBeyond4GiB$$'
 
-test-wine: ## test the builds for Windows under Wine: weida, the Go client and spool
+test-wine: ## test the builds for Windows under Wine: weida, the clients and spool
 	@weida/wine/check.sh
 
 test-vectors:

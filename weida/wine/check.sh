@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the Windows builds under Wine: weida's named-pipe transport, the library on top of it and its command, and then
-# weir's libraries. UDP is skipped because Go cannot listen on it under Wine 8.
+# weir's libraries and clients. UDP is skipped because Go cannot listen on it under Wine 8.
 # needs: wine x86_64-w64-mingw32-gcc (Debian: wine gcc-mingw-w64-x86-64)
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -64,3 +64,6 @@ export WINDOWS_APP=$PWD/bin/_test/app.exe
 go build -ldflags=-w -o "$WINDOWS_APP" ./cmd/weir/e2e/windows/app
 unset GOOS GOARCH
 go test -vet=off -count=1 -v -tags wine ./cmd/weir/e2e/windows
+
+go build -ldflags=-w -o bin/_test/weir ./cmd/weir
+WEIR_BIN=$PWD/bin/_test/weir clients/wine.sh
