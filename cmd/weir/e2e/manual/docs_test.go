@@ -166,6 +166,9 @@ func needs(t *testing.T, file, bin string) (env []string) {
 			install(t, receivertest.Cached(t, "flask/bin/uvicorn"), bin+"/uvicorn")
 			continue
 		}
+		if program == webFrameworks { // it depends on the variant, so runDocuments provides it
+			continue
+		}
 		if program == "otelcol" {
 			install(t, sinktest.Program(t, "otlp-collector", "make receivers-servers"), bin+"/otelcol")
 			continue
@@ -340,7 +343,11 @@ func runDocuments(t *testing.T, withServers bool) {
 				host, port, _ := strings.Cut(free[1], ":")
 				free = append(free, "127.0.0.1", host, "8080", port)
 			}
-			text = strings.NewReplacer(free...).Replace(text)
+			addresses := strings.NewReplacer(free...)
+			text = addresses.Replace(text)
+			if slices.Contains(markdown.Read(t, file).Needs(), webFrameworks) {
+				installWebApplication(t, dir, blocks, addresses)
+			}
 			if strings.Contains(text, "[cluster]") { // nodes use fixed ports, so pick a per-process address
 				pid := os.Getpid()
 				text = strings.ReplaceAll(text, "127.0.0.1:74",
@@ -438,7 +445,8 @@ func TestNamesInDocumentsExist(t *testing.T) {
 		for _, name := range names.FindAllString(strings.ReplaceAll(text, "pkg.go.dev", ""), -1) {
 			n++
 			name = strings.TrimPrefix(name, "`")
-			if there[name] {
+			readersOwn := strings.Contains(text, "```go file="+name+"\n")
+			if there[name] || readersOwn {
 				continue
 			}
 			_, err := os.Stat(filepath.Join(root, name))
