@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/system/listeners"
 	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
 
@@ -21,7 +22,8 @@ import (
 type Server struct {
 	cfg       Config
 	appenders []Appender
-	sock      *unixsocket.Socket
+	listener  *listeners.Listener
+	admits    func(*net.UnixConn) bool // see unixsocket.Socket.Admits
 	mem       budget
 	count     counters
 	begun     time.Time
@@ -91,7 +93,8 @@ func New(cfg Config, appenders []Appender) (*Server, error) {
 	s := &Server{
 		cfg:       cfg,
 		appenders: slices.Clone(appenders),
-		sock:      sock,
+		listener:  listeners.New(sock),
+		admits:    sock.Admits,
 		begun:     time.Now(),
 		stop:      make(chan struct{}),
 		conns:     map[*conn]struct{}{},
@@ -115,11 +118,11 @@ func (s *Server) Serve(ctx context.Context) error {
 	defer unhook()
 	pause := time.Duration(0)
 	for {
-		nc, err := s.sock.AcceptUnix()
+		nc, err := s.listener.Accept()
 		switch {
 		case err == nil:
 			pause = 0
-			s.admit(nc)
+			s.admit(nc.(*net.UnixConn))
 		case s.stopping.Load():
 			return nil
 		case errors.Is(err, net.ErrClosed):
@@ -161,7 +164,7 @@ func (s *Server) sleep(d time.Duration) bool {
 
 // admit starts a connection, or refuses it.
 func (s *Server) admit(nc *net.UnixConn) {
-	hasAccess := len(s.cfg.PeerUIDs) > 0 || s.sock.Admits(nc) // a listed user may have it from an access control list
+	hasAccess := len(s.cfg.PeerUIDs) > 0 || s.admits(nc) // a listed user may have it from an access control list
 	if err := allowed(nc, &s.cfg); err != nil || !hasAccess {
 		s.count.refusedPeer.Add(1)
 		nc.Close()
@@ -242,7 +245,7 @@ func (s *Server) beginStop() {
 	s.stopOnce.Do(func() {
 		s.stopping.Store(true)
 		close(s.stop)
-		s.stopErr = s.sock.Close()
+		s.stopErr = s.listener.Close()
 		for _, p := range s.pollers {
 			p.close()
 		}

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"net"
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
@@ -91,3 +92,6 @@ func (s *Server) Work() stages.Work {
 	work.Explained = s.count.blockedWrites.Work().Waiting // its later frames wait for that producer
 	return work
 }
+
+// Listeners returns what the server listens on, and still owns. weir's own monitoring calls it.
+func (s *Server) Listeners() []net.Listener { return []net.Listener{s.listener} }

@@ -15,6 +15,19 @@ tests:
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="WeirStalled", severity="critical"}', value: 1}
+  - name: nobody can connect
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="source_unreachable", source="socket"}'
+        values: "0x4 2x9"
+    promql_expr_test:
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="WeirUnreachable", severity="critical"}', value: 1}
   - name: expired records, although the backlog is empty
     interval: 1m
     input_series:

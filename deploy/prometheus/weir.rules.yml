@@ -51,6 +51,15 @@ groups:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-stage-is-stalled
           summary: "weir on {{ $labels.instance }} is stalled: {{ $labels.condition }}"
           description: "Work is waiting, and none finishes. Run weir status for the disk, mount or stage."
+      - alert: WeirUnreachable
+        expr: weir:condition{condition=~"source_unreachable|admin_unreachable"} > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#nobody-can-connect
+          summary: "a listener of weir on {{ $labels.instance }} is unreachable: {{ $labels.condition }}"
+          description: "Its socket's file is gone, accepting fails, or a secret cannot be read. The log output has the remedy."
       - alert: WeirSourceRefuses
         expr: max without (condition) (max_over_time(weir_condition{condition="source_refusing"}[5m])) > 0
         for: 10m

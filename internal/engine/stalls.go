@@ -57,6 +57,8 @@ func (e *Engine) describe(s stages.Stall) []any {
 		return append(attrs, "dir", e.opts.Path, "operation", s.Name)
 	case stages.Source:
 		return append(attrs, "source", s.Name, "path", s.Subject)
+	case stages.Listener, stages.Secret:
+		return append(attrs, "source", s.Name, "subject", s.Subject)
 	case stages.Drain:
 		return append(attrs, "sink", s.Name, "shard", s.Shard)
 	case stages.DLQWorker:

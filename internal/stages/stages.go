@@ -18,6 +18,8 @@ const (
 	DiskRead                // reads of files in the data directory
 	Commit                  // of a shard
 	Housekeeper             // of a shard
+	Listener                // of a source, or of the admin server if it has no name
+	Secret                  // reads of the secret files of a source, or of the sinks if it has no name
 	Source
 	Drain     // of a sink, for one shard
 	DLQWorker // of a sink
@@ -27,7 +29,10 @@ const (
 )
 
 func (k Kind) String() string {
-	return [Kinds]string{"disk", "disk_read", "commit", "housekeeper", "source", "drain", "dlq_worker"}[k]
+	return [...]string{
+		Disk: "disk", DiskRead: "disk_read", Commit: "commit", Housekeeper: "housekeeper", Listener: "listener",
+		Secret: "secret", Source: "source", Drain: "drain", DLQWorker: "dlq_worker",
+	}[k]
 }
 
 // Limit returns how long a stage may finish nothing. That of the disk is shorter, so that the cause shows before its

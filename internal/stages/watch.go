@@ -104,9 +104,11 @@ func (s *watched) observe(work Work, now time.Time) {
 	switch {
 	case isStalled && !s.stall.Lasts():
 		s.stall.Period = Period{From: now.Add(-overdue)}
-		s.stall.Subject = work.Subject
 	case !isStalled && s.stall.Lasts():
 		s.stall.To = now
+	}
+	if isStalled { // the cause may change while the stall lasts
+		s.stall.Subject = work.Subject
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/system/listeners"
 	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/sources"
 )
@@ -102,7 +103,7 @@ func open(s *Source, addresses ...string) (*Source, error) {
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("%s.listen: %w", s.section, err), s.Close())
 		}
-		s.listeners = append(s.listeners, l)
+		s.listeners = append(s.listeners, listeners.New(l))
 	}
 	return s, nil
 }
@@ -123,6 +124,9 @@ func listen(o *Options, address string) (net.Listener, error) {
 
 // Addr returns the listen address, or the first of several.
 func (s *Source) Addr() net.Addr { return s.listeners[0].Addr() }
+
+// Listeners returns what the source listens on, and still owns. weir's own monitoring calls it.
+func (s *Source) Listeners() []net.Listener { return slices.Clone(s.listeners) }
 
 // Run implements sources.Source.
 func (s *Source) Run(ctx context.Context) error {

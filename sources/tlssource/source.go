@@ -31,6 +31,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/internal/system/listeners"
 	"github.com/weir-agent/weir/internal/system/tcplisten"
 )
 
@@ -72,15 +73,19 @@ func New(opts Options, server Server, refused func(peer string, err error)) (*So
 	if _, err := s.config(); err != nil {
 		return nil, err
 	}
-	var err error
-	if s.l, err = tcplisten.Listen(opts.Listen); err != nil {
+	l, err := tcplisten.Listen(opts.Listen)
+	if err != nil {
 		return nil, fmt.Errorf("listener.tls.listen: %w", err)
 	}
+	s.l = listeners.New(l)
 	return s, nil
 }
 
 // Addr returns the listen address.
 func (s *Source) Addr() net.Addr { return s.l.Addr() }
+
+// Listeners returns what the source listens on, and still owns. weir's own monitoring calls it.
+func (s *Source) Listeners() []net.Listener { return []net.Listener{s.l} }
 
 // config follows the TLS files, so that changes apply to the next connection.
 func (s *Source) config() (*tls.Config, error) {

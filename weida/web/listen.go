@@ -109,7 +109,10 @@ func listen(host *session.Host, ns *session.Namespace, addr string, conf weida.S
 	}
 	// A browser would ask its user for a certificate, and many proxies speak only TLS 1.2.
 	outer.ClientAuth, outer.MinVersion = tls.NoClientCert, tls.VersionTLS12
-	if s.tcp, err = tcplisten.Listen(addr); err != nil {
+	if o.Listen == nil {
+		o.Listen = tcplisten.Listen
+	}
+	if s.tcp, err = o.Listen(addr); err != nil {
 		return nil, err
 	}
 	if o.WebTransport {

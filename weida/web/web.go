@@ -23,6 +23,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/url"
 	"strings"
 	"time"
@@ -56,6 +57,8 @@ type Options struct {
 	// Log receives the reasons for refusals, at most one a second; a browser does not show them to its
 	// page. If nil, the runtime's is used.
 	Log *slog.Logger
+	// Listen, if not nil, opens the TCP listener, which the binding then owns.
+	Listen func(address string) (net.Listener, error)
 }
 
 // Check reports whether the options are valid.

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/system/listeners"
 	"github.com/weir-agent/weir/internal/system/tcplisten"
 	"github.com/weir-agent/weir/internal/system/unixsocket"
 )
@@ -91,9 +92,11 @@ func New(o Settings, handler func(local bool) http.Handler, log *slog.Logger) (*
 	}
 	s.public.ReadTimeout = responseTimeout
 	s.public.WriteTimeout = responseTimeout
-	var err error
 	if o.Listen != "" {
-		s.tcp, err = tcplisten.Listen(o.Listen)
+		tcp, err := tcplisten.Listen(o.Listen)
+		if err == nil {
+			s.tcp = listeners.New(tcp)
+		}
 		if errors.Is(err, syscall.EADDRINUSE) { // probably another daemon on this machine; not fatal
 			log.Warn("the status page is disabled because its address is in use: choose another with --admin",
 				"address", o.Listen)
@@ -107,7 +110,7 @@ func New(o Settings, handler func(local bool) http.Handler, log *slog.Logger) (*
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("admin.socket: %w", err), s.Close())
 	}
-	s.unix = unix
+	s.unix = listeners.New(unix)
 	return s, nil
 }
 
@@ -117,6 +120,14 @@ func (s *Server) Addr() string {
 		return ""
 	}
 	return s.tcp.Addr().String()
+}
+
+// Listeners returns what the server listens on, and still owns.
+func (s *Server) Listeners() []net.Listener {
+	if s.tcp == nil {
+		return []net.Listener{s.unix}
+	}
+	return []net.Listener{s.unix, s.tcp}
 }
 
 // Serve handles requests until Shutdown. It returns the first listener error.

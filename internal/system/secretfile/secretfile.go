@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 )
 
 // maxBytes is the size of the largest file.
@@ -54,8 +55,26 @@ func ReadOpen(f *os.File) ([]byte, error) {
 }
 
 // CheckEncoding returns an error only if path is a regular file that Read refuses as UTF-16. A file may
-// not exist yet, and a pipe can be read only once.
+// not exist yet, and a pipe can be read only once. Every command checks its configuration, so a file whose
+// mount hangs passes: the status must still be able to report that.
 func CheckEncoding(path string) error {
+	if path == "" {
+		return nil
+	}
+	result := make(chan error, 1)
+	go func() { result <- checkEncoding(path) }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(checkTimeout):
+		return nil
+	}
+}
+
+// checkTimeout is how long CheckEncoding waits for a file.
+const checkTimeout = 2 * time.Second
+
+func checkEncoding(path string) error {
 	if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() {
 		if _, err := Read(path); errors.Is(err, ErrUTF16) {
 			return err

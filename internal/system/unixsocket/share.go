@@ -26,6 +26,8 @@ func (s *Socket) Share(mode, group string) error {
 	if bits == 0 {
 		return fmt.Errorf("unix socket: mode %q: use %s, %s or %s", mode, ModeOwner, ModeGroup, ModeEverybody)
 	}
+	s.mode = mode
+	s.group = group
 	if s.foreign {
 		return nil
 	}

@@ -48,6 +48,8 @@ type Socket struct {
 	foreign bool
 	// narrowedTo is set if Share has taken access away from somebody.
 	narrowedTo *audience
+	// mode and group are the arguments of Share, which Rebind repeats.
+	mode, group string
 
 	once sync.Once
 	err  error // result of Close

@@ -249,6 +249,8 @@ var adviceWithoutSteps = map[string]string{
 	"cannot_append":        "the disk works again",
 	"disk_hangs":           "the disk answers",
 	"source_stalled":       "the mount answers, or a restart",
+	"source_unreachable":   "the socket can be bound, an accept succeeds or the mount answers",
+	"admin_unreachable":    "the same",
 	"commit_stalled":       "a restart",
 	"housekeeper_stalled":  "a restart",
 	"delivery_stalled":     "a restart",

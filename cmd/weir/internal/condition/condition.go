@@ -43,6 +43,7 @@ var kinds = []kind{
 	{"log_full", refusing | space},
 	{"backlog_full", refusing},
 	{"cannot_append", refusing},
+	{"source_unreachable", refusing | stall},
 	{"source_stalled", accepted | stall},
 	{"source_refusing", accepted},
 	{"followed_lines_lost", accepted | loss},
@@ -86,6 +87,7 @@ var kinds = []kind{
 	{"filling", space},
 	{"nearly_full", space},
 	{"dead_letters_nearly_full", space},
+	{"admin_unreachable", stall},
 	{"damage", loss},
 	{"log_fault", 0},
 	{"secret_invalid", 0},
@@ -110,8 +112,15 @@ func has(c admin.Condition, t trait) bool {
 	return i >= 0 && kinds[i].traits&t == t
 }
 
-// Refuses reports whether c means that pushes are refused against weir's will.
-func Refuses(c admin.Condition) bool { return has(c, refusing) && c.Name != "stopping" }
+// Refuses reports whether c means that the WAL refuses pushes against weir's will.
+func Refuses(c admin.Condition) bool {
+	return has(c, refusing) && c.Name != "stopping" && c.Name != "source_unreachable"
+}
+
+// Closes reports whether c means that the source with that name takes no records.
+func Closes(c admin.Condition, source string) bool {
+	return Refuses(c) || c.Name == "source_unreachable" && c.Source == source
+}
 
 // Delays reports whether c explains why the records of its sink wait.
 func Delays(c admin.Condition) bool { return has(c, delays) }

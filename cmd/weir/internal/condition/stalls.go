@@ -51,6 +51,26 @@ func (j *judge) describeStall(s stages.Stall) admin.Condition {
 	case stages.Housekeeper:
 		c.Name = "housekeeper_stalled"
 		c.Fact = fmt.Sprintf("The housekeeper of shard %d is stalled: it has freed no space %s.", s.Shard, since)
+	case stages.Listener:
+		c.Name = "source_unreachable"
+		c.Source = s.Name
+		c.Fact = fmt.Sprintf("No sender has been able to connect to source %s %s.", s.Name, since)
+		c.Remedy = s.Subject
+		if s.Name == "" {
+			c.Name = "admin_unreachable"
+			c.Fact = fmt.Sprintf("A listener of the admin server has been unreachable %s.", since)
+		}
+	case stages.Secret:
+		c.Name = "source_unreachable"
+		c.Source = s.Name
+		c.Fact = fmt.Sprintf("Source %s cannot check its senders: a read of %s has not returned %s.", s.Name, s.Subject,
+			since)
+		c.Remedy = "Check the mount of that file, and its server"
+		if s.Name == "" { // a sink may not need the file again, and its delivery is judged by itself
+			c.Name = "secret_invalid"
+			c.Level = admin.Warn
+			c.Fact = fmt.Sprintf("A read of %s has not returned %s.", s.Subject, since)
+		}
 	case stages.Source:
 		c.Name = "source_stalled"
 		c.Source = s.Name

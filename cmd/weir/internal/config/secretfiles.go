@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
 	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/setting"
@@ -26,10 +27,18 @@ func (c *Config) SecretFiles() (all []secretwatch.Secret) {
 		if i < len(c.Sources) {
 			section = fmt.Sprintf("source[%d].%s", i, s.Type)
 		}
-		all = append(all, secretsOf(section, s.Options().Declare, false, signing.ForSource)...)
+		all = append(all, secretsOfSource(s.Name, section, s.Options().Declare)...)
 	}
 	if c.TLS.Listen != "" {
-		all = append(all, secretsOf("listener.tls", c.TLS.Declare, false, signing.ForSource)...)
+		all = append(all, secretsOfSource(intake.TLS, "listener.tls", c.TLS.Declare)...)
+	}
+	return all
+}
+
+func secretsOfSource(name, section string, declare func(*setting.Section)) []secretwatch.Secret {
+	all := secretsOf(section, declare, false, signing.ForSource)
+	for i := range all {
+		all[i].Source = name
 	}
 	return all
 }

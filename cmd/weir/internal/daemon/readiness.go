@@ -16,18 +16,18 @@ const readinessAge = 100 * time.Millisecond
 type readiness struct {
 	status func(owner bool) admin.Status
 
-	mu      sync.Mutex
-	isReady bool
-	asOf    time.Time
+	mu         sync.Mutex
+	conditions []admin.Condition
+	asOf       time.Time
 }
 
-// accepts reports whether no condition makes weir refuse records.
-func (r *readiness) accepts() bool {
+// accepts reports whether no condition makes that source refuse records.
+func (r *readiness) accepts(source string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.asOf) >= readinessAge {
-		r.isReady = !slices.ContainsFunc(r.status(false).Conditions, condition.Refuses)
+		r.conditions = r.status(false).Conditions
 		r.asOf = time.Now()
 	}
-	return r.isReady
+	return !slices.ContainsFunc(r.conditions, func(c admin.Condition) bool { return condition.Closes(c, source) })
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"net"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
@@ -22,13 +23,19 @@ type inputs struct {
 	maxProducers int // limit on producer connections
 	ingest       *ingest.Server
 	sources      intake.Intake
+	listeners    listenerSet
 }
 
-func (ins *inputs) openSources(cfg config.Config, accepts func() bool) error {
+func (ins *inputs) watchListener(source string, l net.Listener) {
+	ins.listeners.add(ins.storage.engine.Watch, source, l)
+}
+
+func (ins *inputs) openSources(cfg config.Config, accepts func(source string) bool) error {
 	env := intake.Environment{
 		Log: ins.storage.engine, Data: ins.storage.data, Logger: ins.log, Unlimited: ins.unlimited, Socket: cfg.Socket.Path,
 		FileLost: ins.storage.engine.NoteLostFile,
 		Accepts:  accepts,
+		Listens:  ins.watchListener,
 		Sandbox:  ins.sinks.sandbox,
 		Watch:    ins.storage.engine.Watch,
 		Backlog:  hubBacklog{ins.storage, ins.sinks},
@@ -89,6 +96,9 @@ func (ins *inputs) openSocket(cfg config.Config) (err error) {
 	}
 	// The producers of listener.tls share this stage.
 	ins.storage.engine.Watch.Add(stages.ID{Kind: stages.Source, Name: intake.Socket}, ins.ingest.Work)
+	for _, l := range ins.ingest.Listeners() {
+		ins.watchListener(intake.Socket, l)
+	}
 	ins.sources.TimeLike(ins.answerTimes())
 	return ins.sources.OpenTLS(cfg.TLS, ins.ingest)
 }

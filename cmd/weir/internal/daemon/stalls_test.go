@@ -52,7 +52,8 @@ type stallRig struct {
 	released chan struct{}
 }
 
-func startStallRig(t *testing.T) *stallRig {
+// startStallRig takes further settings as pairs of a key and a value.
+func startStallRig(t *testing.T, settings ...string) *stallRig {
 	dir, certificates := t.TempDir(), t.TempDir()
 	trusted := newSecrets(t, "edge")
 	secrettest.Mount(t, certificates, trusted.files)
@@ -63,6 +64,9 @@ func startStallRig(t *testing.T) *stallRig {
 		"source.file.paths": filepath.Join(dir, "app.log"), "source.http.listen": testaddr.Reserve(t),
 		"source.otlp.listen": testaddr.Reserve(t), "source.weida.listen": testaddr.Reserve(t),
 		"source.weida.ca_file": filepath.Join(certificates, "ca"),
+	}
+	for pair := range slices.Chunk(settings, 2) {
+		r.flags[pair[0]] = pair[1]
 	}
 	r.check(os.WriteFile(r.flags["source.file.paths"], nil, 0o600))
 	cfg, err := config.Load(setting.Source{Flags: r.flags})
@@ -245,6 +249,13 @@ func stallCases() map[string]stallCase {
 			r.hangDisk(vfstest.ReadAt)
 			r.senders.Go(requeue)
 		}},
+		"listener": {kind: stages.Listener, source: intake.Socket, condition: "source_unreachable", stop: func(r *stallRig) {
+			r.displace(r.settings.config().Socket.Path)
+		}},
+		"admin": {kind: stages.Listener, condition: "admin_unreachable", stop: func(r *stallRig) {
+			r.displace(r.settings.config().Admin.Socket)
+		}},
+		"secret": {kind: stages.Secret, source: intake.Weida, condition: "source_unreachable", stop: (*stallRig).hangSecrets},
 		"DLQ": {kind: stages.DLQWorker, condition: "dead_letters_stalled", stop: func(r *stallRig) {
 			requeue := r.makeDeadLetter()
 			r.stopAt.Store("read")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"sync"
 	"syscall"
 	"time"
@@ -26,6 +27,9 @@ import (
 
 // Socket is the name of the source that producers push to.
 const Socket = "socket"
+
+// TLS is the name of the source that remote producers push to.
+const TLS = "tls"
 
 // Source is a configured source.
 type Source struct {
@@ -61,8 +65,10 @@ type Environment struct {
 	SinkFiles []string
 	// FileLost counts a tailed file that went away.
 	FileLost func()
-	// Accepts implements httpsource.Options.Ready.
-	Accepts func() bool
+	// Accepts implements httpsource.Options.Ready for the source with that name.
+	Accepts func(source string) bool
+	// Listens is told of each listener of a source.
+	Listens func(source string, l net.Listener)
 	// Sandbox explains tailed paths that are hidden.
 	Sandbox filesystem.Sandbox
 	// Backlog tells a hub whether it has delivered an edge's records.
@@ -135,6 +141,11 @@ func (i *Intake) add(e *entrance, s opened) {
 	e.count = s.count
 	i.entrances = append(i.entrances, e)
 	i.all = append(i.all, s.source)
+	if server, listens := s.source.(interface{ Listeners() []net.Listener }); listens {
+		for _, l := range server.Listeners() {
+			i.Listens(e.name, l)
+		}
+	}
 }
 
 // Len returns the number of sources that Run starts.
@@ -172,7 +183,7 @@ func (i *Intake) OpenTLS(opts tlssource.Options, to tlssource.Server) error {
 	if opts.Listen == "" {
 		return nil
 	}
-	e := i.newEntrance("tls", "tls")
+	e := i.newEntrance(TLS, TLS)
 	s, err := tlssource.New(opts, to, func(peer string, err error) {
 		i.Logger.Warn("rejected a remote producer", "peer", peer, "error", err)
 		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) { // a health check only connects

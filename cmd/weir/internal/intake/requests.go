@@ -19,7 +19,7 @@ func formOfHTTP(o *httpsource.Options) opening.Form {
 
 func openHTTP(h host, o httpsource.Options) (opened, error) {
 	h.connect(&o)
-	o.Ready = h.intake.Accepts
+	o.Ready = func() bool { return h.intake.Accepts(h.Name) }
 	if o.SigningSecretFile != "" || o.SigningSecretEnv != "" {
 		h.entrance.signatures = admin.NoRefusedSignatures()
 		o.Stored = func(records int, took time.Duration) {

@@ -13,12 +13,15 @@ import (
 
 	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/internal/stages"
 )
 
 // Secret is a setting that names a file.
 type Secret struct {
 	Key   string
 	Files []string // a certificate has two
+	// Source is the name of the source that checks its senders with the secret, if any does.
+	Source string
 	// Check validates the text of the first file. If it is nil, any text that can be read is valid.
 	Check func(text string) error
 	// Review, if not nil, returns warnings about a valid text. They do not quote it.
@@ -36,39 +39,45 @@ type Watch struct {
 	// Warn, if not nil, gets the warnings for each new content that Run finds. It is set before Run is called.
 	Warn func(key, warning string)
 
-	mu      sync.Mutex // held during I/O
-	secrets []*watched
-	invalid atomic.Pointer[[]Invalid]
+	secrets atomic.Pointer[[]*watched]
 }
 
 type digest [sha256.Size]byte
 
 type watched struct {
 	Secret
-	valid    digest   // of the last content that was valid
-	reported digest   // valid, as of the last call of Set
-	err      error    // of the last look
-	warnings []string // for valid
+	reported digest                // valid, as of the call of Set that made it
+	looks    stages.Counter        // one at a time
+	invalid  atomic.Pointer[error] // nil while the secret counts as valid
+
+	mu       sync.Mutex // held during I/O; guards the rest
+	valid    digest     // of the last content that was valid
+	err      error      // of the last look
+	warnings []string   // for valid
+}
+
+func (w *Watch) all() []*watched {
+	if secrets := w.secrets.Load(); secrets != nil {
+		return *secrets
+	}
+	return nil
 }
 
 // Set replaces the secrets, and looks at them. It returns the keys of those that have a new, valid content since the
-// last call.
+// last call. Calls must not overlap.
 func (w *Watch) Set(secrets []Secret) (renewed []string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	before := map[string]digest{}
-	for _, s := range w.secrets {
+	for _, s := range w.all() {
 		before[s.Key] = s.reported
 	}
-	w.secrets = nil
-	var invalid []Invalid
+	var all []*watched
 	for _, one := range secrets {
 		reported, known := before[one.Key]
 		s := &watched{Secret: one, reported: reported}
-		w.secrets = append(w.secrets, s)
+		all = append(all, s)
 		s.err = s.look()
 		if s.err != nil {
-			invalid = append(invalid, Invalid{s.Key, s.err})
+			s.invalid.Store(new(s.err))
 			continue
 		}
 		if known && s.valid != reported {
@@ -76,48 +85,72 @@ func (w *Watch) Set(secrets []Secret) (renewed []string) {
 		}
 		s.reported = s.valid
 	}
-	w.invalid.Store(&invalid)
+	w.secrets.Store(&all)
 	return renewed
 }
 
 // Run looks at the files on each beat, until ctx is done.
 func (w *Watch) Run(ctx context.Context) {
-	for {
-		select {
-		case <-beat.Next():
-			w.lookAtAll()
-		case <-ctx.Done():
-			return
+	for beat.Sleep(ctx, beat.Delay(0)) {
+		w.startLooks()
+	}
+}
+
+// startLooks gives each secret a goroutine, so that a read that hangs hides nothing about the others.
+func (w *Watch) startLooks() *sync.WaitGroup {
+	var looks sync.WaitGroup
+	for _, s := range w.all() {
+		if !s.mu.TryLock() { // the last look has not ended
+			continue
+		}
+		s.looks.Begin()
+		looks.Go(func() {
+			defer s.mu.Unlock()
+			defer s.looks.End()
+			w.lookAgainLocked(s)
+		})
+	}
+	return &looks
+}
+
+func (w *Watch) lookAgainLocked(s *watched) {
+	failedBefore := s.err != nil // a single failure may be the middle of a rotation
+	before := s.valid
+	s.err = s.look()
+	if s.err != nil && failedBefore {
+		s.invalid.Store(new(s.err))
+	} else {
+		s.invalid.Store(nil)
+	}
+	if s.valid != before && w.Warn != nil {
+		for _, warning := range s.warnings {
+			w.Warn(s.Key, warning)
 		}
 	}
 }
 
-func (w *Watch) lookAtAll() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	var invalid []Invalid
-	for _, s := range w.secrets {
-		failedBefore := s.err != nil // a single failure may be the middle of a rotation
-		before := s.valid
-		s.err = s.look()
-		if s.err != nil && failedBefore {
-			invalid = append(invalid, Invalid{s.Key, s.err})
-		}
-		if s.valid != before && w.Warn != nil {
-			for _, warning := range s.warnings {
-				w.Warn(s.Key, warning)
-			}
+// Invalid returns the result of the last looks. It never waits for a disk.
+func (w *Watch) Invalid() (all []Invalid) {
+	for _, s := range w.all() {
+		if err := s.invalid.Load(); err != nil {
+			all = append(all, Invalid{s.Key, *err})
 		}
 	}
-	w.invalid.Store(&invalid)
+	return all
 }
 
-// Invalid returns the result of the last look. It never waits for a disk.
-func (w *Watch) Invalid() []Invalid {
-	if invalid := w.invalid.Load(); invalid != nil {
-		return *invalid
+// Work shows whether the secrets with that Secret.Source can be read. Its subject is the key of a secret.
+func (w *Watch) Work(source string) (slowest stages.Work) {
+	for _, s := range w.all() {
+		work := s.looks.Work()
+		// All looks begin on the same beats, so one that hangs has finished the fewest.
+		isSlower := !slowest.Waiting || work.Finished < slowest.Finished
+		if s.Source == source && work.Waiting && isSlower {
+			slowest = work
+			slowest.Subject = s.Key
+		}
 	}
-	return nil
+	return slowest
 }
 
 // look reads the files, and checks them if they have changed.

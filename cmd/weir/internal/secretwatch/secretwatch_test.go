@@ -25,7 +25,7 @@ func TestOnlyALastingFailureIsReported(t *testing.T) {
 		if i == 0 {
 			w.Set(secrets)
 		}
-		w.lookAtAll()
+		w.startLooks().Wait()
 		if got := w.Invalid(); len(got) != step.invalid {
 			t.Errorf("step %d: invalid are %v", i, got)
 		}
@@ -46,7 +46,7 @@ func TestEachNewContentIsReviewedOnce(t *testing.T) {
 		if i == 0 {
 			w.Set([]Secret{{Files: []string{file}, Review: func(text string) []string { return []string{text} }}})
 		}
-		w.lookAtAll()
+		w.startLooks().Wait()
 	}
 	if !slices.Equal(got, []string{"second"}) {
 		t.Errorf("the warnings are %q", got)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"sync"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/system/listeners"
+	"github.com/weir-agent/weir/internal/system/tcplisten"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/web"
 	"github.com/weir-agent/weir/weida/wire"
@@ -21,6 +24,19 @@ const replyTimeout = 5 * time.Second
 
 // Older clients recognize this refusal by the words "may not publish".
 var errNotAllowed = errors.New("this key may not publish: see its entry in the hub's source.weida.peers")
+
+// Listeners returns the TCP listeners. QUIC has no accept that could fail, because its links share one socket.
+func (s *Source) Listeners() []net.Listener { return s.listeners }
+
+func (s *Source) listenTCP(address string) (net.Listener, error) {
+	tcp, err := tcplisten.Listen(address)
+	if err != nil {
+		return nil, err
+	}
+	l := listeners.New(tcp)
+	s.listeners = append(s.listeners, l)
+	return l, nil
+}
 
 func (s *Source) bind() (err error) {
 	l := s.runtime.Listener()
@@ -37,7 +53,7 @@ func (s *Source) bind() (err error) {
 		s.urls = append(s.urls, s.dialable(b))
 	}
 	for _, addr := range s.set.WebListen {
-		b, err := web.Bind(l, addr, conf, web.Options{})
+		b, err := web.Bind(l, addr, conf, web.Options{Listen: s.listenTCP})
 		if err != nil {
 			return fmt.Errorf("source.weida.web_listen: %w", err)
 		}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -68,15 +69,16 @@ type Downstream interface {
 
 // Source is a sources.Source.
 type Source struct {
-	set      Options
-	hub      Hub
-	runtime  *weida.Runtime
-	identity *weida.IdentityDir
-	key      weida.Fingerprint
-	peers    *peers.Table
-	replier  *weida.Replier // nil if the source consumes a queue
-	urls     []string
-	offers   uplink.Offers
+	set       Options
+	hub       Hub
+	runtime   *weida.Runtime
+	identity  *weida.IdentityDir
+	key       weida.Fingerprint
+	peers     *peers.Table
+	replier   *weida.Replier // nil if the source consumes a queue
+	urls      []string
+	listeners []net.Listener
+	offers    uplink.Offers
 
 	codec uplink.Codec
 	// memory serves in order of arrival, so no edge starves.

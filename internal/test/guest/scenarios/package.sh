@@ -32,6 +32,20 @@ upgrade() {
 	rm /etc/systemd/system/weir.service.d/00-weir-network.conf
 }
 
+takes_push() { weir push --socket "$SOCKET" <<<"$1"; }
+
+restart_units() {
+	for unit in weir.socket weir.service; do
+		check "$unit can be restarted" systemctl restart $unit
+		check "weir then takes a push" takes_push "$unit"
+		check "both units run" prints $'^active\nactive$' systemctl is-active weir.socket weir.service
+	done
+	rm "$SOCKET"
+	check "the status names a socket file that was removed" eventually prints 'systemctl restart weir.socket' weir status
+	check "its remedy runs" systemctl restart weir.socket weir.service
+	check "and weir takes a push again" takes_push restored
+}
+
 reinstall() {
 	printf '%s\n' '[source.http]' 'listen = "127.0.0.1:8001"' 'format = "record"' >>/etc/weir/weir.toml
 	systemctl stop weir.service
@@ -86,6 +100,7 @@ follow_removed_release() {
 
 boot_1() {
 	upgrade
+	restart_units
 	reinstall
 	purge
 	keep_choices
