@@ -89,6 +89,7 @@ func New[S Shard](shards []S, sink sinks.Sink, dead *deadletter.Store, opts Opti
 	for _, each := range shards {
 		start := each.Stats()
 		w := newWorker(start.Shard, &filled)
+		w.IsHeld = hosted.HoldsLog
 		w.meter.update(func(st *ShardStats) {
 			st.Confirmed = start.Confirmed
 			st.Read = start.Confirmed

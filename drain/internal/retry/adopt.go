@@ -1,6 +1,7 @@
 package retry
 
 import (
+	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -8,6 +9,20 @@ import (
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/sinks"
 )
+
+// Expect keeps the queue from stopping until done is called, because a shard is storing the letters of a call that it
+// will have the queue adopt. If the queue stopped first, the letters that this call delivers would be sent again.
+func (q *Queue) Expect() (done func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.index.expected++
+	return sync.OnceFunc(func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.index.expected--
+		q.worker.Waker.Wake()
+	})
+}
 
 // Adopt is like Add for the letters of a call in flight. The caller must call Ended.
 func (q *Queue) Adopt(of route.Stream, letters []deadletter.Letter, keys []order.ID, now time.Time) *Adopted {

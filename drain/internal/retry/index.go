@@ -17,11 +17,12 @@ type index struct {
 	keys   *route.Keys
 	limits *threshold.Set
 
-	loaded  bool // the letters of earlier runs are scheduled
-	lanes   map[pace.Lane]*lane
-	letters map[deadletter.Ref]scheduled // until the store has their end
-	adopted []*Adopted
-	doubt   schedule.Doubt[record.ID]
+	loaded   bool // the letters of earlier runs are scheduled
+	lanes    map[pace.Lane]*lane
+	letters  map[deadletter.Ref]scheduled // until the store has their end
+	adopted  []*Adopted
+	expected int // calls that are about to be adopted
+	doubt    schedule.Doubt[record.ID]
 }
 
 type scheduled struct {

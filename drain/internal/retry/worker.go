@@ -64,7 +64,8 @@ func (w *worker) step(now time.Time) send.Next {
 	status.Loop = w.loop.Status()
 	status.Records = w.inFlight
 	w.reporter.Stepped(status)
-	return send.Next{At: wait.Earliest(next, status.NextAttempt), Busy: len(w.index.adopted) > 0, Done: w.disk.closed}
+	awaitsShards := len(w.index.adopted)+w.index.expected > 0
+	return send.Next{At: wait.Earliest(next, status.NextAttempt), Busy: awaitsShards, Done: w.disk.closed}
 }
 
 // finishAdopted removes the letters that adopted calls have delivered, and schedules the others.

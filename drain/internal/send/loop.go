@@ -26,7 +26,12 @@ type Worker struct {
 	Turn     turn.Turn
 	Reporter Reporter
 	Activity *Activity
+	// IsHeld, unless it is nil, reports whether this worker is paused by itself.
+	IsHeld func() bool
 }
+
+// Paused reports whether the worker may start no call.
+func (w Worker) Paused(sender *Sender) bool { return sender.Paused() || w.IsHeld != nil && w.IsHeld() }
 
 // Loop is an event loop. Post, Context and Stopping are safe for concurrent use. The other methods belong to the
 // goroutine that calls Run.
@@ -106,6 +111,12 @@ func (l *Loop) NoteRead() { l.worker.Activity.Reads.Step() }
 // Stopping reports whether a stop has begun.
 func (l *Loop) Stopping() bool { return l.stopping.Load() }
 
+// StopIsAsked is like Stopping, but is true even before the loop has noticed the stop.
+func (l *Loop) StopIsAsked() bool {
+	_, isAsked := tryReceive(l.stopAsked)
+	return isAsked || l.Stopping()
+}
+
 // Status is a snapshot of a loop.
 type Status struct {
 	Calls     int // in flight
@@ -125,7 +136,7 @@ func (l *Loop) Status() Status {
 		Jobs:      l.jobs,
 		Abandoned: l.abandoned,
 		Hung:      l.abandoned >= l.sender.Router.UsualBatches,
-		Paused:    l.sender.Paused(),
+		Paused:    l.worker.Paused(l.sender),
 	}
 }
 

@@ -18,13 +18,22 @@ type callMover struct {
 	loop     *send.Loop
 
 	adopted map[*retry.Adopted]bool // the calls whose end the retry queue awaits
+	moving  map[*subBatch]func()    // the calls whose letters are being stored, each with the result of retry.Queue.Expect
 }
 
 func (m *callMover) move(p *subBatch, now time.Time) {
+	endMove := m.pending.retries.Expect()
+	if m.loop.StopIsAsked() { // the retry queue may have stopped already
+		endMove()
+		return
+	}
+	m.moving[p] = endMove
 	var early *send.Result // the result, if it comes before the end of the write
 	p.move = &callMove{ended: func(v send.Result) { early = &v }}
 	spill := p.toSpill(now)
 	m.loop.Background(func() error { return m.writeWhole(spill) }, func(err error) {
+		defer endMove()
+		delete(m.moving, p)
 		if errors.Is(err, errPartlyStored) { // the session ends, and leaves the records in both places, as a crash would
 			return
 		}
@@ -68,6 +77,9 @@ func (m *callMover) handOver(p, spill *subBatch) {
 
 // close gives up the calls that have outlasted the session.
 func (m *callMover) close() {
+	for _, endMove := range m.moving {
+		endMove()
+	}
 	for call := range m.adopted {
 		m.pending.retries.Ended(call, nil)
 	}

@@ -93,6 +93,7 @@ func newSession(c Config, commands *commands, loop *send.Loop, at source.Checkpo
 	}
 	s.mover = &callMover{
 		pending: s.pending, writer: s.writer, attempts: calls, loop: loop, adopted: map[*retry.Adopted]bool{},
+		moving: map[*subBatch]func(){},
 	}
 	s.busyKeys = &busyKeys{
 		pending: s.pending, writer: s.writer, mover: s.mover, pacer: pacer, enabled: c.SpillBusyKeys,

@@ -19,6 +19,9 @@ type Options struct {
 	CallsFunction bool
 	// QueueFailed is called when the drain cannot read or change a record in the dead-letter queue.
 	QueueFailed func(error)
+	// HoldsLog reports whether the shards are paused, although the dead-letter queue is not. Call Drain.Resume once it
+	// has become false.
+	HoldsLog func() bool
 
 	// Simulations use these to scale the limits down, and to choose the order of goroutines.
 	Thresholds *threshold.Set
