@@ -184,8 +184,8 @@ func (h *history) replay(d *destination, _ int) {
 	h.checkReplayStatus(replaySucceeds, d, status, output)
 }
 
-// omittedProblems is the line that ends a long list of problems. It is no problem of its own.
-var omittedProblems = regexp.MustCompile(`\n *and \d+ more`)
+// omittedProblems is the line that ends a long list of problems, if the list shows every kind that it leaves out.
+var omittedProblems = regexp.MustCompile(`\n *and \d+ more like these`)
 
 // checkReplayStatus lets a replay to a healthy endpoint fail only for the limits that the manual names.
 func (h *history) checkReplayStatus(r rule, d *destination, status int, output string) {
