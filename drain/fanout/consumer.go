@@ -17,7 +17,8 @@ type Consumer struct {
 	name      string
 	headStart uint64 // records in the log's backlog at Open that this consumer had already finished
 
-	routes []cursorfile.Route // as of Open
+	routes   []cursorfile.Route   // as of Open
+	receipts []cursorfile.Receipt // likewise
 
 	at cursorfile.Cursor // guarded by shard.mu
 
@@ -33,9 +34,11 @@ func (c *Consumer) start(stored, st cursorfile.State) {
 	c.routes = st.Routes
 	c.at.Note = st.Note
 	c.at.Restore(st.Next, st.Marks)
-	c.at.Finished = cursorfile.Clip(st.Finished, st.Next, possibleEnd(log))
+	end := possibleEnd(log)
+	c.at.Finished = cursorfile.Clip(st.Finished, st.Next, end)
+	c.receipts = cursorfile.ClipReceipts(st.Receipts, st.Next, end)
 	c.at.Dirty = st.Next != stored.Next || !slices.Equal(c.at.Finished, stored.Finished) ||
-		!slices.Equal(st.Routes, stored.Routes)
+		!slices.Equal(st.Routes, stored.Routes) || len(stored.Receipts) > 0
 }
 
 // possibleEnd returns the position from which the log can get new records. The newest segments may be unread, as without
@@ -56,12 +59,15 @@ func (c *Consumer) Received(source record.Source, pos wab.Position) bool {
 	i, taken := slices.BinarySearchFunc(c.routes, uint64(source), func(r cursorfile.Route, n uint64) int {
 		return cmp.Compare(r.Source, n)
 	})
-	return taken && pos.Before(c.routes[i].From)
+	hasReceipt := slices.ContainsFunc(c.receipts, func(r cursorfile.Receipt) bool { return r.Has(source, pos) })
+	return taken && pos.Before(c.routes[i].From) || hasReceipt
 }
 
 // Rewound reports whether Received can be true at or after pos.
 func (c *Consumer) Rewound(pos wab.Position) bool {
-	return slices.ContainsFunc(c.routes, func(r cursorfile.Route) bool { return pos.Before(r.From) })
+	routeIsAhead := func(r cursorfile.Route) bool { return pos.Before(r.From) }
+	receiptIsAhead := func(r cursorfile.Receipt) bool { return pos.Before(r.Ranges[len(r.Ranges)-1].To) }
+	return slices.ContainsFunc(c.routes, routeIsAhead) || slices.ContainsFunc(c.receipts, receiptIsAhead)
 }
 
 // Cursor is like wab.Shard.Cursor, for this consumer.
@@ -135,6 +141,7 @@ func (c *Consumer) store() error {
 	st := cursorfile.State{
 		Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks), Finished: c.at.Finished,
 		Routes: c.routes, Note: c.at.Note, Lineage: c.shard.log.Lineage(),
+		Receipts: cursorfile.ClipReceipts(c.receipts, c.at.Next, wab.Position{Segment: math.MaxUint64}),
 	}
 	dirty := c.at.Dirty
 	c.at.Dirty = false

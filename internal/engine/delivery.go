@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
@@ -14,6 +15,7 @@ import (
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/observe"
+	"github.com/weir-agent/weir/internal/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -28,20 +30,21 @@ type Delivery struct {
 	Log *slog.Logger
 
 	spec     Sink
+	plan     sinkplan.Sink
 	account  *account.Account
 	outages  *observe.Outages
 	restarts chan restart
 	stopped  chan struct{} // closed when run returns
 
-	mayBeRenamed bool // see datadir.MayBeRenamed
+	holdsLog atomic.Bool // the drain may deliver only from the DLQ
 
 	listingDrops sync.Mutex // held during NoteDropping
 
 	mu     sync.Mutex // never held during I/O
 	state  State
-	paused bool              // by the caller
-	before drain.Stats       // totals of the drains that were replaced
-	holds  map[string]string // why the drain is held, by the sink whose records it awaits
+	paused bool            // by the caller
+	before drain.Stats     // totals of the drains that were replaced
+	holds  map[string]hold // by the sink whose records it awaits
 }
 
 // State has the parts of a Delivery that change.
@@ -69,7 +72,7 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 	d.outages = observe.NewOutages(unlimited, func(shard int) string { return observe.LastError(d.Stats(), shard) })
 	d.restarts = make(chan restart)
 	d.stopped = make(chan struct{})
-	d.holds = map[string]string{}
+	d.holds = map[string]hold{}
 	left := d.account.Undelivered()
 	for shard := range d.account.Shards() {
 		d.state.FoundSpilled = append(d.state.FoundSpilled, uint64(left.Backlog(shard).Spilled))
@@ -185,7 +188,14 @@ func (d *Delivery) Discard(ctx context.Context, cause tally.Kind, keepBytes int6
 // Pause pauses or resumes the drain. A held drain does not resume.
 func (d *Delivery) Pause(yes bool) { d.changePause(func() { d.paused = yes }) }
 
-func (d *Delivery) isPausedLocked() bool { return d.paused || d.spec.Held || len(d.holds) > 0 }
+func (d *Delivery) isPausedLocked() bool {
+	for _, h := range d.holds {
+		if !h.sendsLetters {
+			return true
+		}
+	}
+	return d.paused || d.spec.Held
+}
 
 // changePause calls change with the lock held, and then pauses or resumes the drain.
 func (d *Delivery) changePause(change func()) {
@@ -193,8 +203,10 @@ func (d *Delivery) changePause(change func()) {
 	defer d.mu.Unlock()
 	wasPaused := d.isPausedLocked()
 	change()
+	heldLog := d.holdsLog.Swap(len(d.holds) > 0)
+	endsHold := heldLog && len(d.holds) == 0
 	switch isPaused := d.isPausedLocked(); {
-	case isPaused == wasPaused:
+	case isPaused == wasPaused && !endsHold:
 	case isPaused:
 		d.state.drain.Pause()
 	default:

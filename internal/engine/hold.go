@@ -20,6 +20,14 @@ import (
 //	a removed sink          cannot be migrated              that succeeds; see migrate.go
 //	any, before a backfill  needs a missing key             it is read, or the same timeout
 //	any, before a backfill  cannot be copied                that succeeds
+//	any, before a backfill  has more than fits at once      the last part is copied; see backfill.go
+
+// hold is why a sink awaits earlier records. The zero value is no hold.
+type hold struct {
+	reason string
+	// sendsLetters lets the sink deliver from its DLQ meanwhile, because those letters precede all that it awaits.
+	sendsLetters bool
+}
 
 // anyQueue is the key in Delivery.holds for the holds of this file. No sink has that name.
 const anyQueue = ""
@@ -93,14 +101,17 @@ func (e *Engine) unlock(ctx context.Context, q Queue) bool {
 // updateHolds applies the table, and makes the backfills that are due.
 func (e *Engine) updateHolds(ctx context.Context) {
 	for _, d := range e.Deliveries {
-		reason := e.whyUnread(d)
-		if reason == "" {
-			reason = e.backfill(ctx, d)
+		h := hold{reason: e.whyUnread(d)}
+		if h.reason == "" {
+			h = e.backfill(ctx, d)
 		}
-		if reason == "" {
+		switch {
+		case h.reason == "":
 			d.release(anyQueue)
-		} else {
-			d.hold(anyQueue, reason)
+		case h.sendsLetters:
+			d.holdLog(anyQueue, h)
+		default:
+			d.hold(anyQueue, h)
 		}
 	}
 }
@@ -127,48 +138,16 @@ func (e *Engine) whyUnread(d *Delivery) string {
 	return fmt.Sprintf(format, name, "cannot be read: "+e.unread.unopened[name].Error())
 }
 
-// backfill gives d the earlier records of the sources that it has gained. It returns why d must wait, or "".
-func (e *Engine) backfill(ctx context.Context, d *Delivery) string {
-	if d.spec.Held || !d.account.AwaitsBackfill() {
-		return ""
-	}
-	origins, isComplete := e.originsFor(d)
-	e.migrating.Lock()
-	defer e.migrating.Unlock()
-	n, err := d.successor().Backfill(ctx, origins, isComplete)
-	if n > 0 {
-		d.Log.Info("copied the earlier records that other sinks have spilled or parked, to keep the order", "records", n)
-	}
-	if err != nil {
-		return fmt.Sprintf("To keep the order, it first needs the earlier records that other sinks have spilled or "+
-			"parked, which cannot be copied: %v. weir retries every second. Free some space, or check the disk", err)
-	}
-	if d.mayBeRenamed { // after a crash, it would look like an added sink that still lacks its copies
-		_ = d.account.Store() // the WAL reports the failure
-	}
-	return ""
-}
+func (d *Delivery) hold(sink string, h hold) { d.changePause(func() { d.holds[sink] = h }) }
 
-// originsFor returns the DLQs from which d is backfilled, and whether those are all that others have.
-func (e *Engine) originsFor(d *Delivery) (origins []account.Origin, isComplete bool) {
-	isComplete = len(e.unread.unopened) == 0
-	for _, q := range e.Removed() {
-		origins = append(origins, account.Origin{Letters: q.Letters, IsRemoved: true})
+// holdLog lets the drain deliver from its DLQ. Like release, it replaces a drain that has been paused.
+func (d *Delivery) holdLog(sink string, h hold) {
+	before := d.holdOf(sink)
+	wasPaused := before != hold{} && !before.sendsLetters
+	if !wasPaused || d.Restart(nil, nil) == nil { // Run reports a failure
+		d.hold(sink, h)
 	}
-	for _, other := range e.Deliveries {
-		options := other.State().options
-		switch {
-		case other == d:
-		case d.mayBeRenamed && !account.HasSameKeys(options, d.State().options):
-			isComplete = false
-		default:
-			origins = append(origins, account.Origin{Letters: other.Letters, Options: options})
-		}
-	}
-	return origins, isComplete
 }
-
-func (d *Delivery) hold(sink, reason string) { d.changePause(func() { d.holds[sink] = reason }) }
 
 // release ends a hold. A running drain would find its new records only after it has sent later ones, so it is replaced.
 func (d *Delivery) release(sink string) {
@@ -181,14 +160,20 @@ func (d *Delivery) release(sink string) {
 func (d *Delivery) Hold() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(d.holds) == 0 {
+	var reasons []string
+	for _, h := range d.holds {
+		reasons = append(reasons, h.reason)
+	}
+	if len(reasons) == 0 {
 		return ""
 	}
-	return slices.Min(slices.Collect(maps.Values(d.holds)))
+	return slices.Min(reasons)
 }
 
-func (d *Delivery) awaits(sink string) bool {
+func (d *Delivery) holdOf(sink string) hold {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.holds[sink] != ""
+	return d.holds[sink]
 }
+
+func (d *Delivery) awaits(sink string) bool { return d.holdOf(sink) != hold{} }

@@ -94,7 +94,10 @@ func (e *Engine) watchQuarantine(ctx context.Context, own turn.Turn) {
 	var recipients []account.Recipient
 	for _, d := range e.Deliveries {
 		isKeyed := func() bool { return d.State().Order.Keyed() }
-		recipients = append(recipients, account.Recipient{Account: d.account, Keyed: isKeyed, Log: d.Log, Turn: own})
+		reread := func() error { return e.reread(d.Queue) }
+		recipients = append(recipients, account.Recipient{
+			Account: d.account, Keyed: isKeyed, Reread: reread, Log: d.Log, Turn: own,
+		})
 	}
 	for seen := uint64(0); ctx.Err() == nil; {
 		begun := time.Now()

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/engine/account"
-	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -32,6 +32,20 @@ func (d *Delivery) successor() *account.Successor {
 	successor := d.account.Successor(d.State().options)
 	successor.GotSpilled = d.noteFound
 	return successor
+}
+
+// Rewinds returns a function that names the sinks from which a requeued letter of a removed sink is kept, because they
+// keep an order and have had its record. The function is not safe for concurrent use.
+func (e *Engine) Rewinds() func(*deadletter.Letter) []string {
+	successors := e.successors()
+	return func(letter *deadletter.Letter) (sinks []string) {
+		for i, successor := range successors {
+			if successor.WouldRewind(letter) {
+				sinks = append(sinks, e.Deliveries[i].Name)
+			}
+		}
+		return sinks
+	}
 }
 
 // migrateRerouted moves the records that wait for a sink that no longer takes their source. A record that cannot be
@@ -62,19 +76,14 @@ func (d *Delivery) hasOthersLetters() bool {
 }
 
 // openRemoved opens the DLQs of the sinks that are gone, and migrates their records.
-func (e *Engine) openRemoved() error {
-	names, err := datadir.Queues(e.data)
+func (e *Engine) openRemoved(names []string) {
 	for _, name := range names {
-		if e.deliveryOf(name) != nil {
-			continue
-		}
 		if _, err := e.openRemovedQueue(name); err != nil {
 			e.opts.Unlimited.Warn("cannot read the dead letters of a removed sink", "sink", name, "error", err)
 			e.unread.unopened[name] = err
 			e.unmigrated = err
 		}
 	}
-	return err
 }
 
 // Unmigrated returns why Open has left records in the DLQ of a removed sink, or nil. Call it before Run.
@@ -128,7 +137,7 @@ func (e *Engine) holdSuccessors(from Queue, cause error) {
 		"be moved: %v. weir retries every second. Free some space, or check the disk", from.Name, cause)
 	for i, d := range e.Deliveries {
 		if awaits[i] && account.KeepsOrder(d.State().options) {
-			d.hold(from.Name, reason)
+			d.hold(from.Name, hold{reason: reason})
 		}
 	}
 }

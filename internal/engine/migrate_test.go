@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/internal/test/sweeptest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -159,7 +160,7 @@ func TestOnlyAnOrderedSuccessorWaitsForLettersThatCannotBeMoved(t *testing.T) {
 func engineWith(t *testing.T, store *deadletter.Store, o drain.Options) *Engine {
 	t.Helper()
 	quiet := slog.New(slog.DiscardHandler)
-	e := &Engine{data: vfstest.NewDisk(), opts: Options{Log: quiet, Unlimited: quiet}}
+	e := &Engine{data: watchDisk(vfstest.NewDisk(), new(stages.Watch)), opts: Options{Log: quiet, Unlimited: quiet}}
 	e.opts.WAL.SegmentBytes = wab.MinSegmentBytes
 	if err := e.openWAL(); err != nil {
 		t.Fatal(err)

@@ -220,7 +220,7 @@ func TestTheDefaultLimitStaysAfterAStartWithRoom(t *testing.T) {
 	})
 }
 
-// A sink that gains a source sends again what it had finished ahead, and must not count those records twice.
+// A sink that gains a source keeps what it had finished ahead, so it need not read the log to keep its counts exact.
 func TestGainingASourceWithoutTheKeyCountsNoRecordTwice(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.addKey()
@@ -238,7 +238,7 @@ func TestGainingASourceWithoutTheKeyCountsNoRecordTwice(t *testing.T) {
 		w.must(w.start())
 		w.restoreKeys()
 		w.awaitIdle()
-		if b := w.balanceOf(w.engine.Deliveries[0]); b.Stored > int64(len(w.events)) || b.Unknown > 0 || !b.AtLeast {
+		if b := w.balanceOf(w.engine.Deliveries[0]); b.Stored != int64(len(w.events)) || b.Unknown > 0 || b.AtLeast {
 			w.t.Errorf("the balance is %+v", b)
 		}
 	})

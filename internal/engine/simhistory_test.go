@@ -15,6 +15,8 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
+	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/internal/test/turntest"
@@ -55,15 +57,17 @@ func scales() [threshold.Count]scale {
 }
 
 func TestEngineHistories(t *testing.T) {
-	const quickSeeds = 60
+	const quickSeeds, leastPercentChecked = 60, 70
 	seeds := cmp.Or(*seedCount, testtier.Size[uint64](quickSeeds, 300))
 	var reached [threshold.Count]int
 	played := 0
+	var checks checkCounts
 	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			simulateInOrder(t, seed, turntest.Order(), func(w *world) {
 				(&history{world: w}).play()
 				played++
+				checks.add(w.checks)
 				for name := range threshold.Count {
 					if w.limits.WasReached(name) {
 						reached[name]++
@@ -71,6 +75,13 @@ func TestEngineHistories(t *testing.T) {
 				}
 			})
 		})
+	}
+	for rule, times := range map[string]int{"no duplicates": checks.noDuplicates, "exact balance": checks.exactBalance} {
+		percent := 100 * times / max(checks.all, 1)
+		t.Logf("%d%% of %d idle checks have the rule %q on for every record", percent, checks.all, rule)
+		if percent < leastPercentChecked && played >= quickSeeds {
+			t.Errorf("the rule %q must be on in %d%% of the checks", rule, leastPercentChecked)
+		}
 	}
 	for name, s := range scales() {
 		t.Logf("%4d of %d histories reach the limit on %s", reached[name], played, s.name)
@@ -141,6 +152,27 @@ func (h *history) play() {
 	for range h.between(2, 3) {
 		h.playPeriod()
 	}
+	h.random = h.more
+	for range 3 {
+		h.playGracefulChanges()
+	}
+}
+
+// playGracefulChanges has no fault, so nothing excuses a duplicate or an inexact balance.
+func (h *history) playGracefulChanges() {
+	h.backlogLimit = oneOf[int64](h, 0, 0, 600<<10) // a large copy then needs several parts
+	if h.oneIn(3) {
+		h.toggleOutage()
+	}
+	h.burst()
+	for range h.between(1, 3) {
+		h.wait()
+		h.changeSinks()
+		if h.oneIn(4) {
+			oneOf(h, h.burst, h.requeue, h.restart)()
+		}
+	}
+	h.settle()
 }
 
 // playPeriod has either losses or changes of sinks, because a removed sink takes the count of its losses with it.
@@ -299,7 +331,7 @@ func (h *history) injectAny() {
 func (h *history) fillDisk() {
 	free := oneOf[int64](h, 0, 20<<10, 2<<20)
 	h.tell("leave %d bytes free", free)
-	h.period.hadFault = true
+	h.beginFault()
 	h.disk.SetFree(free)
 	h.endure()
 }
@@ -345,9 +377,29 @@ func (h *history) changeSinks() {
 		}
 		for i, p := range next {
 			p.sources = routes[i]
+			if h.more.IntN(3) == 0 {
+				h.rename(p, next)
+			}
 		}
 		h.configure(next...)
 	})
+}
+
+// rename gives a sink a new name, or that of a [sink] section. It leaves alone a sink that could not be recognized.
+func (h *history) rename(p *endpoint, all []*endpoint) {
+	stored, _ := sinkplan.Read(h.disk)
+	if stored.Roster.Find(p.name).Target != p.target || stored.IsPartial {
+		return
+	}
+	name := fmt.Sprint("renamed", len(h.story))
+	isDefault := func(other *endpoint) bool { return other.name == datadir.DefaultSink }
+	defaultIsTaken := slices.ContainsFunc(slices.Concat(all, h.endpoints), isDefault) ||
+		stored.Roster.Find(datadir.DefaultSink).Name != "" || stored.Queues[datadir.DefaultSink].HasLetters
+	if !defaultIsTaken && h.more.IntN(2) == 0 {
+		name = datadir.DefaultSink
+	}
+	h.tell("rename %s to %s", p.name, name)
+	p.name = name
 }
 
 // damage hits one copy of a record that has yet to arrive.

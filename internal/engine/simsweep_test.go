@@ -138,7 +138,7 @@ func phases() []phase {
 		}},
 		{"spill", withBusyKey, func(*world) { time.Sleep(6 * time.Second) }},
 		{"added sink", withSecondSink, startBriefly},
-		{"renamed sink", renamed, startBriefly},
+		{"replaced sink", renamed, startBriefly},
 		{"rerouted source", rerouted, startBriefly},
 		{"regained source", regaining, startBriefly},
 		{"stop", spilling, func(w *world) { _ = w.stop() }},
@@ -154,41 +154,53 @@ type failure struct {
 	thenCut bool
 }
 
-func TestTheEngineSurvivesAPowerCutAtEveryOperation(t *testing.T) {
+func powerCuts() []failure {
 	crash := vfstest.Fault{Kinds: vfstest.Mutating, Crash: true}
 	failedSync := vfstest.Fault{Kinds: vfstest.SyncData | vfstest.SyncDir, Err: syscall.EIO, Drop: true}
-	all := []failure{
+	return []failure{
 		{name: "nothing unsynced stays", fault: crash, keep: vfstest.KeepNone},
 		{name: "after a failed sync", fault: failedSync, keep: vfstest.KeepNone, thenCut: true},
 		{name: "torn", fault: crash, keep: vfstest.KeepSome},
 	}
+}
+
+func TestTheEngineSurvivesAPowerCutAtEveryOperation(t *testing.T) {
+	all := powerCuts()
 	sweep(t, testtier.Size(all[:2], all))
+}
+
+func diskErrors() []failure {
+	const growing = vfstest.Create | vfstest.Mkdir | vfstest.WriteAt | vfstest.Preallocate
+	return []failure{
+		{name: "once", fault: vfstest.Fault{Err: syscall.EIO}},
+		{name: "full disk", fault: vfstest.Fault{Kinds: growing, Err: syscall.ENOSPC, Sticky: true}},
+	}
 }
 
 func TestTheEngineSurvivesAnErrorAtEveryOperation(t *testing.T) {
 	testtier.Extended(t)
-	const growing = vfstest.Create | vfstest.Mkdir | vfstest.WriteAt | vfstest.Preallocate
-	all := []failure{
-		{name: "once", fault: vfstest.Fault{Err: syscall.EIO}},
-		{name: "full disk", fault: vfstest.Fault{Kinds: growing, Err: syscall.ENOSPC, Sticky: true}},
-	}
+	all := diskErrors()
 	sweep(t, testtier.Size(all[:1], all))
 }
 
 func sweep(t *testing.T, failures []failure) {
 	for _, p := range phases() {
-		for _, f := range failures {
-			t.Run(p.name+"/"+f.name, func(t *testing.T) {
-				f.fault.At = 1
-				for p.runWith(t, f) {
-					f.fault.At++
-				}
-				if f.fault.At == 1 {
-					t.Error("no operation has failed")
-				}
-				t.Logf("%d operations", f.fault.At-1)
-			})
-		}
+		sweepPhase(t, p, failures)
+	}
+}
+
+func sweepPhase(t *testing.T, p phase, failures []failure) {
+	for _, f := range failures {
+		t.Run(p.name+"/"+f.name, func(t *testing.T) {
+			f.fault.At = 1
+			for p.runWith(t, f) {
+				f.fault.At++
+			}
+			if f.fault.At == 1 {
+				t.Error("no operation has failed")
+			}
+			t.Logf("%d operations", f.fault.At-1)
+		})
 	}
 }
 

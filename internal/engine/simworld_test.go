@@ -43,25 +43,29 @@ const (
 type world struct {
 	t      *testing.T
 	random *rand.Rand
-	ids    io.Reader // for the ids and nonces of files
-	story  []string
+	// more draws what was added to the histories later, so that the seeds that found a bug keep their steps.
+	more  *rand.Rand
+	ids   io.Reader // for the ids and nonces of files
+	story []string
 
 	scheduler *turntest.Scheduler // nil if Go chooses the order
 	turn      turn.Turn           // of the test's goroutine
 	trace     *tracer             // nil unless runs are compared
 
-	disk       *vfstest.Disk
-	faults     *vfstest.Injector
-	limits     *threshold.Set
-	shards     int
-	keys       [][]byte // the newest first; empty without encryption
-	lacksKeys  bool     // all but the newest
-	codec      *segment.Codec
-	endpoints  []*endpoint // of the configured sinks
-	sinksMade  int
-	openSinks  atomic.Int64
-	engine     *engine.Engine // nil while it is stopped
-	stopEngine func() error
+	disk         *vfstest.Disk
+	faults       *vfstest.Injector
+	limits       *threshold.Set
+	queueBytes   int64 // the limit of each DLQ; 0 is the default
+	backlogLimit int64 // of each sink; 0 is none
+	shards       int
+	keys         [][]byte // the newest first; empty without encryption
+	lacksKeys    bool     // all but the newest
+	codec        *segment.Codec
+	endpoints    []*endpoint // of the configured sinks
+	sinksMade    int
+	openSinks    atomic.Int64
+	engine       *engine.Engine // nil while it is stopped
+	stopEngine   func() error
 
 	settled      int // events from before this period
 	beforeNewKey int // events from before the newest key
@@ -70,6 +74,9 @@ type world struct {
 	events []*event
 	debts  []*debt
 	period period
+	// faultsBegun and faultsEnded differ while a fault lasts.
+	faultsBegun, faultsEnded int
+	checks                   checkCounts
 }
 
 // simulate calls play with a world that has no sinks yet, and tells its story if it fails. Go chooses the order of the
@@ -83,6 +90,7 @@ func simulateInOrder(t *testing.T, seed uint64, order int, play func(*world)) {
 	turntest.InDrawnOrder(t, seed, order, func(t *testing.T) {
 		w := &world{t: t, random: rand.New(rand.NewPCG(seed, 0)), limits: new(threshold.Set), shards: 1}
 		w.ids = &seededReader{random: rand.New(rand.NewPCG(seed, 1))}
+		w.more = rand.New(rand.NewPCG(seed, 2))
 		w.scheduler = turntest.Of(t)
 		w.turn = w.scheduler.Turns().Join()
 		w.useDisk(vfstest.NewDisk())
@@ -155,7 +163,7 @@ func (w *world) newEndpoint(o drain.Options, able sinks.Abilities) *endpoint {
 	}
 	w.sinksMade++
 	return &endpoint{
-		name: name, options: o, able: able, latency: 100 * time.Millisecond,
+		name: name, target: "the endpoint of " + name, options: o, able: able, latency: 100 * time.Millisecond,
 		refuses: map[int]int{}, arrived: map[int]bool{}, newest: map[int]int{}, latest: map[int]int{},
 	}
 }
@@ -172,6 +180,9 @@ func (w *world) connect(p *endpoint) (sinks.Sink, drain.Options) {
 func (w *world) sinks(*engine.Engine) (all []engine.Sink, _ error) {
 	for _, p := range w.endpoints {
 		s := engine.Sink{Name: p.name, Cursor: p.name, Sources: p.sources, Labels: []any{"sink", p.name}}
+		s.Target = p.target
+		s.OrderKey = p.options.OrderKey
+		s.BacklogLimit = func() int64 { return w.backlogLimit }
 		if len(w.endpoints) == 1 && p.name == datadir.DefaultSink {
 			s.Cursor = datadir.LogCursor
 		}
@@ -203,7 +214,8 @@ func (w *world) start() (err error) {
 			Shards: w.shards, SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1, Sources: true, Codec: w.codec,
 			ReadTimeout: readTimeout, Rand: w.ids,
 		},
-		Sinks: w.sinks, Thresholds: w.limits, Turns: w.scheduler.Turns(), Log: log, Unlimited: log,
+		QueueBytes: w.queueBytes,
+		Sinks:      w.sinks, Thresholds: w.limits, Turns: w.scheduler.Turns(), Log: log, Unlimited: log,
 	})
 	w.tell("start: error %v", err)
 	if err != nil {
@@ -248,15 +260,23 @@ func (w *world) cutPower(keep vfstest.Keep) {
 }
 
 func (w *world) continueOn(image *vfstest.Disk) {
-	w.period.hadFault = true
+	w.beginFault()
 	_ = w.stop() // its disk is gone
 	w.useDisk(image)
+	w.endFault()
 }
+
+func (w *world) beginFault() {
+	w.period.hadFault = true
+	w.locked(func() { w.faultsBegun++ })
+}
+
+func (w *world) endFault() { w.locked(func() { w.faultsEnded = w.faultsBegun }) }
 
 // inject arms a fault until repairDisk or a crash.
 func (w *world) inject(f vfstest.Fault) {
 	w.tell("inject %+v", f)
-	w.period.hadFault = true
+	w.beginFault()
 	w.faults.Add(f)
 }
 
@@ -274,6 +294,7 @@ func (w *world) repairDisk(keep vfstest.Keep) {
 	if w.engine == nil {
 		w.must(w.start())
 	}
+	w.endFault()
 }
 
 // newEvents returns an event for each of the keys.
@@ -283,7 +304,8 @@ func (w *world) newEvents(padding int, keys ...int) []*event {
 	first := len(w.events)
 	for _, key := range keys {
 		number := len(w.events)
-		w.events = append(w.events, &event{number: number, key: key, payload: payloadOf(number, key, padding)})
+		e := &event{number: number, key: key, payload: payloadOf(number, key, padding), faultsBefore: w.faultsEnded}
+		w.events = append(w.events, e)
 	}
 	return w.events[first:]
 }
@@ -321,6 +343,9 @@ func (w *world) configure(endpoints ...*endpoint) {
 	w.endpoints = endpoints
 	for _, p := range endpoints {
 		for source := range record.Source(sourceCount) {
+			if p.tookSource[source] && !p.sources.Has(source) {
+				p.lostSourceAt[source] = len(w.events)
+			}
 			p.tookSource[source] = p.tookSource[source] || p.sources.Has(source)
 		}
 		isLost := func(_, number int) bool { return !p.sources.Has(w.events[number].source()) }
@@ -374,8 +399,17 @@ func deadLettersOf(q engine.Queue) (ids []record.ID, places []record.Coordinate)
 func (w *world) requeue() {
 	for _, q := range w.engine.Queues() {
 		if ids, _ := deadLettersOf(q); len(ids) > 0 {
+			w.markRequeued(ids)
 			_, err := q.Letters.Requeue(context.Background(), ids...)
 			w.tell("requeue %d of %s: error %v", len(ids), q.Name, err)
 		}
+	}
+}
+
+func (w *world) markRequeued(ids []record.ID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, e := range w.events[w.settled:] {
+		e.wasRequeued = e.wasRequeued || slices.Contains(ids, e.id)
 	}
 }

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"errors"
+
 	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -12,7 +14,7 @@ type diskCalls struct {
 }
 
 // watchDisk returns data with every call counted, and adds the counts to watch.
-func watchDisk(data vfs.FS, watch *stages.Watch) vfs.FS {
+func watchDisk(data vfs.FS, watch *stages.Watch) watchedFS {
 	calls := new(diskCalls)
 	watch.Add(stages.ID{Kind: stages.Disk, Name: "sync"}, calls.syncs.Work)
 	watch.Add(stages.ID{Kind: stages.Disk, Name: "write"}, calls.writes.Work)
@@ -73,6 +75,16 @@ func (w watchedFS) SyncDir(name string) error {
 func (w watchedFS) Rename(from, to string) error {
 	defer begin(&w.calls.changes).End()
 	return w.data.Rename(from, to)
+}
+
+// renameDir needs a method that vfs.FS lacks. A spool, which also runs on Windows, never renames a sink.
+func (w watchedFS) renameDir(from, to string) error {
+	data, ok := w.data.(interface{ RenameDir(from, to string) error })
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	defer begin(&w.calls.changes).End()
+	return data.RenameDir(from, to)
 }
 
 func (w watchedFS) ReadDir(name string) ([]vfs.Entry, error) {

@@ -37,8 +37,8 @@ const (
 //	24  8  shard                64  8  synced up to: index       .. 4  CRC-32C of all before it
 //	32  8  next record: segment
 //
-// That is version 1 of a slot. finished.go describes version 2, sources.go version 3, and lineage.go
-// version 4. note.go describes what follows the slots.
+// That is version 1 of a slot. finished.go describes version 2, sources.go version 3, lineage.go
+// version 4, and received.go version 5. note.go describes what follows the slots.
 const (
 	magic      = "weir-cur"
 	slotBytes  = 4096
@@ -56,7 +56,9 @@ type State struct {
 	Finished []Range
 	// Routes lists the sources that a consumer takes, in ascending order. It is empty for the log's own cursor.
 	Routes []Route
-	Note   Note
+	// Receipts has what a consumer had finished after Next when it gained a source. Releases before 1.8.0 stored none.
+	Receipts []Receipt
+	Note     Note
 	// Lineage says whose segments the positions refer to. Releases before 1.5.0 stored none.
 	Lineage lineage.Lineage
 }
@@ -135,13 +137,19 @@ func (c *File) appendSlot(b []byte, st State) []byte {
 	fields := b
 	routes := encodeRoutes(fields, st.Routes)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
-	// The room goes to the routes, the lineage of the segments on disk, the ranges, and the rest of the lineage.
+	// The room goes to the routes, the lineage of the segments on disk, the ranges, the receipts, and the rest of the
+	// lineage.
 	shortest := len(encodeLineage(fields, st.Lineage, 0))
 	if len(b)+len(routes)+shortest > slotBytes {
 		return append(appendRanges(b, st, slotBytes-len(routes)), routes...)
 	}
 	b = append(appendRanges(b, st, slotBytes-len(routes)-shortest), routes...)
-	return append(b, encodeLineage(fields, st.Lineage, slotBytes-len(b))...)
+	receipts := encodeReceipts(fields, st.Receipts)
+	if len(b)+shortest+len(receipts) > slotBytes {
+		receipts = nil
+	}
+	b = append(b, encodeLineage(fields, st.Lineage, slotBytes-len(b)-len(receipts))...)
+	return append(b, receipts...)
 }
 
 // parseSlot returns a slot's state and generation, and whether it is valid for this shard.
@@ -171,6 +179,9 @@ func (c *File) parseSlot(b []byte) (State, uint64, bool) {
 	}
 	st.Finished, st.Routes = parseRanges(b, end+4, st.Next), parseRoutes(b[:end], b[end+4:])
 	st.Lineage = parseLineage(b[:end], b[end+4:])
+	if body, found := findSection(b[:end], b[end+4:], receiptsVersion); found {
+		st.Receipts = parseReceipts(body)
+	}
 	return st, word(1), true
 }
 
@@ -273,6 +284,9 @@ func (c *File) writeSlot(st State) error {
 	which := c.generation % 2
 	c.slots[which] = slotState{} // until it is synced
 	slot := c.appendSlot(make([]byte, 0, fixedBytes+MaxMarks*markBytes+4), st)
+	if c.lacksReceipts(slot, st) { // the note has counted records that would be sent again
+		st.Note.Stale = true
+	}
 	noteErr := c.writeNote(st.Note)
 	if _, err := c.file.WriteAt(slot, int64(which)*slotBytes); err != nil {
 		return fmt.Errorf("wab: write cursor: %w", err)

@@ -79,28 +79,42 @@ func parseRanges(slot []byte, start int, last segfile.Position) []Range {
 	if len(slot) < end+4 || binary.LittleEndian.Uint32(slot[end:]) != rangesChecksum(slot[:end], start) {
 		return nil
 	}
-	b, ok := slot[start+rangesHeader:end], true
-	number := func() uint64 {
-		v, n := binary.Uvarint(b)
-		ok, b = ok && n > 0, b[max(n, 0):]
-		return v
-	}
-	position := func() segfile.Position {
-		if v := number(); v&1 == 0 {
-			last.Index += v >> 1
-		} else {
-			last = segfile.Position{Segment: last.Segment + v>>1, Index: number()}
-		}
-		return last
-	}
+	in := positionReader{rest: slot[start+rangesHeader : end], last: last}
 	var all []Range
-	for len(b) > 0 {
-		all = append(all, Range{From: position(), To: position()})
-		if !ok {
+	for len(in.rest) > 0 {
+		all = append(all, Range{From: in.position(), To: in.position()})
+		if in.failed {
 			return nil
 		}
 	}
 	return all
+}
+
+// positionReader decodes what appendPosition has written.
+type positionReader struct {
+	rest   []byte
+	last   segfile.Position
+	failed bool
+}
+
+func (r *positionReader) number() uint64 {
+	v, n := binary.Uvarint(r.rest)
+	if n <= 0 {
+		r.failed = true
+		return 0
+	}
+	r.rest = r.rest[n:]
+	return v
+}
+
+func (r *positionReader) position() segfile.Position {
+	v := r.number()
+	if isInSameSegment := v&1 == 0; isInSameSegment {
+		r.last.Index += v >> 1
+	} else {
+		r.last = segfile.Position{Segment: r.last.Segment + v>>1, Index: r.number()}
+	}
+	return r.last
 }
 
 // Clip returns the parts of ranges that lie between from and to.

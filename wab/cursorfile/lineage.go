@@ -29,16 +29,25 @@ func encodeLineage(fields []byte, l lineage.Lineage, room int) []byte {
 // parseLineage returns the lineage in rest, which follows fields and their checksum. It returns the zero value if the
 // lineage is missing or damaged.
 func parseLineage(fields, rest []byte) lineage.Lineage {
+	body, found := findSection(fields, rest, lineageVersion)
+	if !found {
+		return lineage.Lineage{}
+	}
+	return lineage.Parse(body)
+}
+
+// findSection returns the body of the intact section of that version in rest, which follows fields and their checksum.
+func findSection(fields, rest []byte, version byte) (body []byte, found bool) {
 	for len(rest) >= rangesHeader && rest[0] != 0 {
 		end := rangesHeader + int(binary.LittleEndian.Uint16(rest[1:]))
 		if len(rest) < end+4 {
 			break
 		}
 		intact := binary.LittleEndian.Uint32(rest[end:]) == routesChecksum(fields, rest[:end])
-		if rest[0] == lineageVersion && intact {
-			return lineage.Parse(rest[rangesHeader:end])
+		if rest[0] == version && intact {
+			return rest[rangesHeader:end], true
 		}
 		rest = rest[end+4:]
 	}
-	return lineage.Lineage{}
+	return nil, false
 }

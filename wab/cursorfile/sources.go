@@ -96,18 +96,27 @@ func parseRoutes(fields, rest []byte) (routes []Route) {
 // Reroute returns the state of a consumer that takes these sources from here on. oldest is the log's
 // cursor. The consumer needs the records of a source that it did not take before from oldest, and
 // those of the others from where it stopped. A state without routes is taken to have had these sources.
+//
+// Finished ranges cover records of a gained source that the consumer has only passed over. They therefore become a
+// Receipt for the sources that it keeps.
 func (st State) Reroute(sources record.SourceSet, oldest segfile.Position) State {
 	next := st
 	next.Routes = nil
+	var kept []record.Source
+	gains := false
 	for n := range math.MaxUint8 + 1 {
 		source := record.Source(n)
 		if !sources.Has(source) {
 			continue
 		}
 		r := Route{Source: uint64(source), From: oldest}
-		if from, taken := st.from(source); !taken {
-			next.Marks, next.Finished = nil, nil // they cover records that were passed over
-		} else if oldest.Before(from) {
+		from, taken := st.from(source)
+		if taken {
+			kept = append(kept, source)
+		} else {
+			gains = true
+		}
+		if taken && oldest.Before(from) {
 			r.From = from
 		}
 		if len(next.Routes) == 0 || r.From.Before(next.Next) {
@@ -115,6 +124,12 @@ func (st State) Reroute(sources record.SourceSet, oldest segfile.Position) State
 		}
 		next.Routes = append(next.Routes, r)
 	}
+	if gains {
+		next.Receipts = append(slices.Clone(st.Receipts), Receipt{Ranges: st.Finished})
+		next.Marks = nil
+		next.Finished = nil
+	}
+	next.Receipts = keepSources(next.Receipts, kept)
 	return next
 }
 
@@ -132,6 +147,7 @@ func (st State) from(source record.Source) (segfile.Position, bool) {
 // Needs reports whether a consumer in this state has yet to get the record at pos.
 func (st State) Needs(source record.Source, pos segfile.Position) bool {
 	from, taken := st.from(source)
-	return taken && !pos.Before(from) &&
-		!slices.ContainsFunc(st.Finished, func(r Range) bool { return !pos.Before(r.From) && pos.Before(r.To) })
+	isFinished := slices.ContainsFunc(st.Finished, func(r Range) bool { return !pos.Before(r.From) && pos.Before(r.To) })
+	hasReceipt := slices.ContainsFunc(st.Receipts, func(r Receipt) bool { return r.Has(source, pos) })
+	return taken && !pos.Before(from) && !isFinished && !hasReceipt
 }

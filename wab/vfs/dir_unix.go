@@ -3,6 +3,7 @@
 package vfs
 
 import (
+	"fmt"
 	"io/fs"
 	"math"
 	"math/bits"
@@ -65,6 +66,29 @@ func (d *Dir) rename(oldname, newname string) error {
 		}
 		return renameNoReplace(oldfd, path.Base(oldname), newfd, path.Base(newname))
 	})
+}
+
+// RenameDir gives a directory in the root another name. It fails with fs.ErrExist rather than replace newname, and is
+// durable only after SyncDir.
+func (d *Dir) RenameDir(oldname, newname string) error {
+	if err := d.renameDir(oldname, newname); err != nil {
+		return fmt.Errorf("vfs: %w", &os.LinkError{Op: "rename", Old: oldname, New: newname, Err: cause(err)})
+	}
+	return nil
+}
+
+func (d *Dir) renameDir(oldname, newname string) error {
+	if path.Dir(oldname) != "." || path.Dir(newname) != "." {
+		return fs.ErrInvalid
+	}
+	root, err := d.dirFile(".")
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	// A directory cannot be linked, which renameNoReplace does on some file systems. The check suffices, because a
+	// rename replaces only an empty directory.
+	return onFDs(root, root, func(fd, _ int) error { return checkThenRename(fd, oldname, fd, newname) })
 }
 
 // Remove implements FS.

@@ -14,8 +14,6 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/fnv"
-	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -47,15 +45,6 @@ type Options struct {
 	Runs []uint64
 
 	Thresholds *threshold.Set
-}
-
-// RunsOf returns Options.Runs, given the stored cursors of all sinks by name and shard.
-func RunsOf(cursors map[string]map[int]cursorfile.State) (runs []uint64) {
-	for _, name := range slices.Sorted(maps.Keys(cursors)) {
-		t, _ := tally.Of(cursors[name][0])
-		runs = append(runs, t.Runs...)
-	}
-	return runs
 }
 
 // Account is the balance of one sink. It is safe for concurrent use.
@@ -136,52 +125,27 @@ func hashOf(sources record.SourceSet) uint64 {
 	return uint64(hash.Sum32())
 }
 
-// sourcesOf returns the sources that a stored cursor takes.
-func sourcesOf(cursor cursorfile.State) record.SourceSet {
-	if len(cursor.Routes) > math.MaxUint8 {
-		return record.SourceSet{} // all
-	}
-	var sources []record.Source
-	for _, route := range cursor.Routes {
-		sources = append(sources, record.Source(route.Source))
-	}
-	return record.SetOf(sources...)
-}
-
 // reroute adapts the tally to a change of the sink's sources.
 func (s *Shard) reroute() {
 	t := &s.tally
 	former := s.account.opts.Former[s.number]
 	oldest, _ := s.log.Cursor()
-	if had := sourcesOf(former); hashOf(had) == t.Sources {
+	if had := tally.SourcesOf(former); hashOf(had) == t.Sources {
 		t.Reroute(had, s.account.opts.Sources, oldest)
 	} else { // the cursor was stored with other routes, but without its tally
 		s.lacksFormerRoutes = true
 		t.Restart(oldest)
 		t.Gained = tally.BitsOf(s.account.opts.Sources)
 	}
-	if t.Rerouted.Before(t.At) {
-		t.Rerouted = t.At
+	reached := t.At
+	if n := len(former.Finished); n > 0 {
+		reached = former.Finished[n-1].To
 	}
-	// A cursor that gains a source forgets what it had finished ahead. Those records wait again.
+	if t.Rerouted.Before(reached) {
+		t.Rerouted = reached
+	}
 	backlog, _ := s.backlogLocked()
 	s.forgetMoved(backlog)
-	again := backlog.Without(backlog.Without(former.Finished))
-	former.Finished = nil
-	unread := again.Count()
-	n, err := s.scan(context.Background(), again, func(source record.Source, pos wab.Position) bool {
-		unread--
-		_, givenUp := t.SpanAt(pos)
-		return former.Needs(source, pos) && s.takes(source, pos) && !givenUp
-	})
-	if err != nil {
-		unread = again.Count()
-	}
-	if unread > 0 { // as without their key. Counting too few is better than reporting records as unknown.
-		t.Gaps++
-		n += unread
-	}
-	t.Total[tally.Passed] -= min(n, t.Total[tally.Passed])
 }
 
 // forgetMoved forgets the move of each letter whose record now waits for the sink again, and so gets a new fate.

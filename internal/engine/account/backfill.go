@@ -21,14 +21,13 @@ import (
 // A sink without an order delivers later records ahead of a failed or requeued one. Its letters of those kinds are not
 // copied, because the copy could be the last record that its key gets.
 //
-// A sink that may be a renamed one gets no copies from a sink with another order key. Its endpoint can have those
-// records and later ones, and the later ones would not be repeated after the copies.
-//
 // The tally has the state of each source, so a crash only repeats the copy:
 //
 //	Gained       the backfill is due
 //	Backfilled   it was complete, so a migration need not repeat a letter, except those in Mixed spans
 //	neither      a migration gives the sink every letter from before its start
+//
+// A backfill that does not fit stops at a place in the log, which Tally.Copies remembers for its next part.
 
 // Origin is the DLQ of another sink.
 type Origin struct {
@@ -43,9 +42,6 @@ func KeepsOrder(o drain.Options) bool { return o.OrderKey != "" || o.NeverOverta
 // DeadBlocksKey reports whether a dead letter holds back the later records of its key.
 func DeadBlocksKey(o drain.Options) bool { return o.OrderKey != "" && o.NeverOvertake }
 
-// HasSameKeys reports whether the copies from one sink end on the newest record of each key at the other.
-func HasSameKeys(a, b drain.Options) bool { return a.OrderKey == b.OrderKey }
-
 // AwaitsBackfill reports whether the sink has gained a source since the last Backfill.
 func (a *Account) AwaitsBackfill() bool {
 	a.mu.Lock()
@@ -53,20 +49,37 @@ func (a *Account) AwaitsBackfill() bool {
 	return slices.ContainsFunc(a.shards, func(s *Shard) bool { return s.tally.Gained != tally.SourceBits{} })
 }
 
-// Backfill applies the table, and returns the number of copies. isComplete says that there is no other origin. After an
-// error, call it again. The successor must come from Account.Successor.
-func (h *Successor) Backfill(ctx context.Context, origins []Origin, isComplete bool) (copied int, err error) {
+// Backfill applies the table to as many letters as fit into room bytes, and returns the number of copies. isComplete
+// says that there is no other origin. Unless it is done, call it again with a new successor from Account.Successor.
+func (h *Successor) Backfill(ctx context.Context, origins []Origin, isComplete bool, room int64,
+) (copied int, isDone bool, err error) {
 	b := backfill{to: h, isComplete: isComplete && h.keepsOrder, left: map[int]tally.Ranges{}}
 	if !h.keepsOrder {
 		origins = nil
 	}
+	if b.end, err = b.endOfPart(origins, room); err != nil {
+		return 0, false, err
+	}
 	for _, from := range origins {
 		if err := b.copyFrom(ctx, from); err != nil {
-			return b.copied, err
+			return b.copied, false, err
 		}
 	}
-	b.finish()
-	return b.copied, nil
+	if b.end == endOfLog {
+		b.finish()
+		return b.copied, true, nil
+	}
+	return b.copied, false, b.finishPart()
+}
+
+// GiveUpBackfill ends a backfill without its remaining parts.
+func (a *Account) GiveUpBackfill() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, s := range a.shards {
+		s.tally.EndBackfill(false)
+		s.noteLocked()
+	}
 }
 
 // MayLack reports whether a backfill is due.
@@ -74,12 +87,23 @@ func (h *Successor) MayLack() bool { return h.keepsOrder && h.gained(0) != tally
 
 // Lacks reports whether a backfill has to deal with a letter of another sink.
 func (h *Successor) Lacks(l *deadletter.Letter) bool {
-	return h.keepsOrder && h.gained(l.Shard).Has(l.Source) && !h.hasOwnCopy(l)
+	if !h.keepsOrder || !h.gained(l.Shard).Has(l.Source) || h.hasOwnCopy(l) {
+		return false
+	}
+	shard, pos, _ := h.places.Of(&l.Coordinate)
+	return !slices.ContainsFunc(h.histories[shard], func(past history) bool { return past.tally.HasCopied(l.Source, pos) })
+}
+
+// Copies reports whether a backfill gives the sink a copy of a letter of that origin.
+func (h *Successor) Copies(l *deadletter.Letter, from Origin) bool {
+	isKnown := h.Letters != nil && h.Letters.Has(l.ID)
+	return !isKnown && h.Lacks(l) && h.copiesKind(l.Kind(), from)
 }
 
 // backfill is one attempt at the copy.
 type backfill struct {
 	to         *Successor
+	end        place // of this part
 	copied     int
 	left       map[int]tally.Ranges // the letters that were not copied, by shard
 	isComplete bool                 // no other letter can have been missed
@@ -99,9 +123,9 @@ func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 			continue
 		case err != nil:
 			return err
-		case !b.to.Lacks(&l), own.opts.Letters.Has(l.ID):
+		case !b.to.placeOf(&l).isBefore(b.end), !b.to.Lacks(&l), own.opts.Letters.Has(l.ID):
 			continue
-		case !b.copies(l.Kind(), from):
+		case !b.to.copiesKind(l.Kind(), from):
 			shard, pos, _ := b.to.places.Of(&l.Coordinate)
 			b.left[shard] = append(b.left[shard], tally.Run(pos, 1))
 			continue
@@ -122,10 +146,10 @@ func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 	return b.store(ctx, chunk)
 }
 
-func (b *backfill) copies(kind deadletter.Kind, from Origin) bool {
+func (h *Successor) copiesKind(kind deadletter.Kind, from Origin) bool {
 	switch kind {
 	case deadletter.Dead:
-		return b.to.deadBlocksKey && DeadBlocksKey(from.Options)
+		return h.deadBlocksKey && DeadBlocksKey(from.Options)
 	case deadletter.Failed, deadletter.Requeued:
 		return from.IsRemoved || KeepsOrder(from.Options)
 	case deadletter.Spilled, deadletter.Blocked:
@@ -149,9 +173,8 @@ func (b *backfill) finish() {
 	for _, s := range a.shards {
 		if b.isComplete {
 			s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: b.left[s.number]})
-			s.tally.Backfilled = s.tally.Backfilled.With(s.tally.Gained)
 		}
-		s.tally.Gained = tally.SourceBits{}
+		s.tally.EndBackfill(b.isComplete)
 		s.noteLocked()
 	}
 }

@@ -132,7 +132,6 @@ func (a *Account) findOverlaps(wereHidden bool) (doubtful []placedLetter) {
 		isUnread := !isStored && a.opts.FormerIsPartial
 		mayHaveMissedChange := wereHidden || s.lacksFormerRoutes
 		wasOverlap := former.Needs(l.source, l.pos)
-		former.Finished = nil // reroute has dealt with those
 		switch {
 		case !s.continued:
 		case isUnread: // counting too few is better than reporting a loss that is none
@@ -140,7 +139,7 @@ func (a *Account) findOverlaps(wereHidden bool) (doubtful []placedLetter) {
 			if takes {
 				s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
 			}
-		case takes && !former.Needs(l.source, l.pos):
+		case takes && !wasOverlap:
 			s.addLocked(tally.Outcome{Kind: tally.Moved, Records: 1})
 		case takes && mayHaveMissedChange:
 			doubtful = append(doubtful, l)

@@ -28,8 +28,10 @@ const (
 type Recipient struct {
 	Account *Account
 	Keyed   func() bool // reports whether it has an order key at present
-	Log     *slog.Logger
-	Turn    turn.Turn // of the goroutine that calls Reclaim
+	// Reread, unless it is nil, reads the sink's DLQ again with the present keys.
+	Reread func() error
+	Log    *slog.Logger
+	Turn   turn.Turn // of the goroutine that calls Reclaim
 }
 
 // Reclaim delivers the records that were skipped as unreadable and can be read now.
@@ -47,6 +49,9 @@ func Reclaim(ctx context.Context, data vfs.FS, codec *segment.Codec, log *slog.L
 
 func giveBack(ctx context.Context, sinks []Recipient, shard int, records []record.Record) error {
 	for _, to := range sinks {
+		if err := to.findHiddenLetters(); err != nil {
+			return err
+		}
 		if err := to.awaitFreePositions(ctx, records); err != nil {
 			return err
 		}
@@ -66,6 +71,15 @@ func giveBack(ctx context.Context, sinks []Recipient, shard int, records []recor
 		to.Account.Reclaimed(records)
 	}
 	return nil
+}
+
+// findHiddenLetters reads the letters that a missing key has hidden, since that key may be the one that has come back. A
+// record that has such a letter would otherwise be counted a second time.
+func (to Recipient) findHiddenLetters() error {
+	if to.Reread == nil || to.Account.Undelivered().locked == 0 {
+		return nil
+	}
+	return to.Reread()
 }
 
 // awaitFreePositions waits until a sink with an order key has finished the records that have the same positions as

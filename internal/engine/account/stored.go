@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -38,6 +39,9 @@ func (s *Stored) Close() {
 
 // Undelivered counts the letters that can be read. The iterators report those that cannot.
 func (s *Stored) Undelivered() Undelivered { return OfRemoved(s.store) }
+
+// Has reports whether the store has a letter with that id.
+func (s *Stored) Has(id record.ID) bool { return s.store.Has(id) }
 
 // All iterates over the letters of all kinds, in no particular order. Damage and missing keys are errors.
 func (s *Stored) All() iter.Seq2[deadletter.Letter, error] { return s.store.List() }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -16,9 +15,18 @@ import (
 // Cursors returns the stored cursors of the sinks that weir last ran with, by name and shard. After an error the
 // result has the shards that could be read.
 func Cursors(fsys vfs.FS) (map[string]map[int]cursorfile.State, error) {
+	ofLog, all, err := AllCursors(fsys)
+	if len(all) == 0 {
+		all[LogCursor] = ofLog
+	}
+	return all, err
+}
+
+// AllCursors is like Cursors, but always returns both the log's own cursors and the named ones.
+func AllCursors(fsys vfs.FS) (ofLog map[int]cursorfile.State, named map[string]map[int]cursorfile.State, err error) {
 	dirs, _, err := directories(fsys)
-	all := map[string]map[int]cursorfile.State{}
-	ofLog := map[int]cursorfile.State{}
+	named = map[string]map[int]cursorfile.State{}
+	ofLog = map[int]cursorfile.State{}
 	for _, dir := range dirs {
 		shard, _ := segfile.ParseShardDir(dir)
 		log, sinks, failed := ShardCursors(fsys, shard)
@@ -28,30 +36,13 @@ func Cursors(fsys vfs.FS) (map[string]map[int]cursorfile.State, error) {
 		}
 		ofLog[shard] = log
 		for name, st := range sinks {
-			if all[name] == nil {
-				all[name] = map[int]cursorfile.State{}
+			if named[name] == nil {
+				named[name] = map[int]cursorfile.State{}
 			}
-			all[name][shard] = st
+			named[name][shard] = st
 		}
 	}
-	if len(all) == 0 {
-		all[LogCursor] = ofLog
-	}
-	return all, err
-}
-
-// MayBeRenamed reports whether a sink is new while another is gone. weir cannot tell that from a replacement. former is
-// the result of Cursors, and configured has the names of all cursors that are in use now.
-func MayBeRenamed(cursor string, former map[string]map[int]cursorfile.State, configured []string) bool {
-	if _, existed := former[cursor]; existed {
-		return false
-	}
-	for name := range former {
-		if name != LogCursor && !slices.Contains(configured, name) {
-			return true
-		}
-	}
-	return false
+	return ofLog, named, err
 }
 
 // CursorFile returns the path of a cursor that Cursors has found.

@@ -46,6 +46,12 @@ func Queues(data vfs.FS) (sinks []string, err error) {
 	return sinks, err
 }
 
+// MayHoldLetters reports whether an entry of a dead-letter directory is anything but the store's bookkeeping.
+func MayHoldLetters(e vfs.Entry) bool {
+	isBookkeeping := e.Name == "LOCK" || e.Name == "reserve" || strings.HasPrefix(e.Name, "waiting_")
+	return !isBookkeeping
+}
+
 // LetterBytes returns the size of the files of all dead-letter queues. It leaves out those that it cannot list.
 func LetterBytes(data vfs.FS) (sum int64) {
 	sinks, _ := Queues(data)
@@ -62,7 +68,7 @@ func LetterBytes(data vfs.FS) (sum int64) {
 func Patterns() []string {
 	patterns := append(ownfiles.LogPatterns(""), "routes.json", "routes.json.new*", "source-file.json*",
 		"source-weida-*", "sink-file-"+strings.Repeat("[0-9a-f]", 16)+"*",
-		"other-sink", "history", "calls", "replay-*.resume")
+		"other-sink", "history", "calls", "sinks_*", "replay-*.resume")
 	for _, queue := range []string{"deadletter/", "deadletter.*/", "deadletter/dropped/", "deadletter.*/dropped/"} {
 		patterns = append(patterns, queue, queue+"LOCK", queue+"letters_*", queue+"reserve", queue+"waiting_*")
 	}

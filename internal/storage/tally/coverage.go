@@ -26,7 +26,9 @@ func (t *Tally) Covers(source record.Source, pos segfile.Position) bool {
 		return true
 	}
 	leftOut := func(s Span) bool { return s.Kind == Mixed && (Ranges{s.Range}).Has(pos) }
-	return t.Backfilled.Has(source) && !slices.ContainsFunc(t.Spans, leftOut)
+	provesCopy := func(c Copy) bool { return c.IsWhole && c.has(source, pos) }
+	wasCopied := t.Backfilled.Has(source) || slices.ContainsFunc(t.Copies, provesCopy)
+	return wasCopied && !slices.ContainsFunc(t.Spans, leftOut)
 }
 
 // Reroute notes that the sink takes the sources of next instead of those of former. Its new sources begin at from.
@@ -35,6 +37,7 @@ func (t *Tally) Reroute(former, next record.SourceSet, from segfile.Position) {
 	lost := BitsOf(former).Without(stays)
 	t.Gained = t.Gained.Without(lost).With(stays.Without(BitsOf(former)))
 	t.Backfilled = t.Backfilled.Without(lost)
+	t.ForgetCopies(lost)
 	var kept []Coverage
 	var covered [4]uint64
 	for _, past := range slices.Concat(t.Coverages, []Coverage{{Sources: BitsOf(former), From: t.From}}) {
@@ -64,4 +67,7 @@ func (t *Tally) Restart(from segfile.Position) {
 	t.From = from
 	t.Coverages = nil
 	t.Backfilled = SourceBits{}
+	for i := range t.Copies {
+		t.Copies[i].IsWhole = false
+	}
 }

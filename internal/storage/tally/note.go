@@ -8,7 +8,7 @@ import (
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
 // values in the order of fields and of trailer. The number of coverages, their values and those of backfill follow,
-// as far as they are needed.
+// and then the number of copies and their values, as far as they are needed.
 const version = 1
 
 // fields calls visit for each stored value.
@@ -62,6 +62,24 @@ func (t *Tally) backfill(visit func(*uint64)) {
 	}
 }
 
+// copies calls visit for the values that version 1.7.0 lacks, and treats in the same way.
+func (t *Tally) copies(visit func(*uint64)) {
+	for i := range t.Copies {
+		c := &t.Copies[i]
+		for word := range c.Sources {
+			visit(&c.Sources[word])
+		}
+		visit(&c.To.Segment)
+		visit(&c.To.Index)
+		var isWhole uint64
+		if c.IsWhole {
+			isWhole = 1
+		}
+		visit(&isWhole)
+		c.IsWhole = isWhole == 1
+	}
+}
+
 // Note returns the stored form of t.
 func (t *Tally) Note() cursorfile.Note {
 	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
@@ -71,13 +89,17 @@ func (t *Tally) Note() cursorfile.Note {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{}
+	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{} || len(t.Copies) > 0
 	if len(t.Coverages) > 0 || hasBackfill {
 		b = append(b, byte(len(t.Coverages)))
 		t.coverages(write)
 	}
 	if hasBackfill {
 		t.backfill(write)
+	}
+	if len(t.Copies) > 0 {
+		b = append(b, byte(len(t.Copies)))
+		t.copies(write)
 	}
 	return cursorfile.Note{Data: b}
 }
@@ -135,6 +157,11 @@ func parse(b []byte) (t Tally, ok bool) {
 	}
 	if len(b) > 0 {
 		t.backfill(read)
+	}
+	if len(b) > 0 {
+		t.Copies = make([]Copy, b[0])
+		b = b[1:]
+		t.copies(read)
 	}
 	return t, ok
 }

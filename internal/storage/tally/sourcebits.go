@@ -3,6 +3,7 @@ package tally
 import (
 	"math"
 
+	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -17,6 +18,18 @@ func BitsOf(set record.SourceSet) (bits SourceBits) {
 		}
 	}
 	return bits
+}
+
+// SourcesOf returns the sources that a stored cursor takes.
+func SourcesOf(cursor cursorfile.State) record.SourceSet {
+	if len(cursor.Routes) > math.MaxUint8 {
+		return record.SourceSet{} // all
+	}
+	var sources []record.Source
+	for _, route := range cursor.Routes {
+		sources = append(sources, record.Source(route.Source))
+	}
+	return record.SetOf(sources...)
 }
 
 // Has reports whether source is in b.

@@ -99,6 +99,8 @@ type Tally struct {
 	// Gained has the new sources whose earlier records the sink has yet to copy from the DLQs of other sinks. For those
 	// in Backfilled, it has copied all that are in no Mixed span.
 	Gained, Backfilled SourceBits
+	// Copies says how far a backfill in parts has come.
+	Copies []Copy
 	// Sources is a hash of the sink's sources, and Rerouted is how far the cursor had come when they last changed.
 	// Before that position, a span may hold for some sources only.
 	Sources  uint64
@@ -129,6 +131,7 @@ type Store struct {
 func (t *Tally) Clone() Tally {
 	c := *t
 	c.Coverages = slices.Clone(t.Coverages)
+	c.Copies = slices.Clone(t.Copies)
 	c.Spans = slices.Clone(t.Spans)
 	c.Runs = slices.Clone(t.Runs)
 	return c

@@ -96,6 +96,11 @@ func reach(cursor cursorfile.State) segfile.Position {
 			end = route.From
 		}
 	}
+	for _, receipt := range cursor.Receipts {
+		if n := len(receipt.Ranges); n > 0 && end.Before(receipt.Ranges[n-1].To) {
+			end = receipt.Ranges[n-1].To
+		}
+	}
 	return end
 }
 

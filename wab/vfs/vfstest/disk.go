@@ -128,6 +128,22 @@ func (d *Disk) Rename(oldname, newname string) error {
 	return nil
 }
 
+// RenameDir is like vfs.Dir.RenameDir.
+func (d *Disk) RenameDir(oldname, newname string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	root, base, err := d.parentOfNewLocked(newname)
+	var dir *node
+	if err == nil {
+		dir, err = find(root, oldname)
+	}
+	if err != nil {
+		return pathError("rename", oldname+" "+newname, err)
+	}
+	root.move(move{name: base, from: oldname, node: dir})
+	return nil
+}
+
 func (d *Disk) renameLocked(oldname, newname string) error {
 	n, err := d.fileLocked(oldname)
 	if err != nil {

@@ -1,6 +1,7 @@
 package vfstest
 
 import (
+	"errors"
 	"io"
 
 	"github.com/weir-agent/weir/wab/vfs"
@@ -62,6 +63,17 @@ func (in *Injector) Mkdir(name string) error {
 func (in *Injector) Rename(oldname, newname string) error {
 	return in.do(Op{Kind: Rename, Name: oldname, To: newname}, action{full: func() error {
 		return in.inner.Rename(oldname, newname)
+	}})
+}
+
+// RenameDir is like vfs.Dir.RenameDir, if the wrapped file system has that method. Its kind is Rename.
+func (in *Injector) RenameDir(oldname, newname string) error {
+	inner, ok := in.inner.(interface{ RenameDir(string, string) error })
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	return in.do(Op{Kind: Rename, Name: oldname, To: newname}, action{full: func() error {
+		return inner.RenameDir(oldname, newname)
 	}})
 }
 

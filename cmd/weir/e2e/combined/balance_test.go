@@ -12,7 +12,8 @@ import (
 //
 //	state      entered                                         checked
 //	exact      at the first start, and when the sink is idle   both bounds of each figure's change
-//	suspended  by a change of sinks, restore, merge or rescue  that the figures cover at least the records since
+//	suspended  by a change of its sources or of what it may    that the figures cover at least the records since
+//	           inherit, a restore, a merge or a rescue
 type baseline struct {
 	isSuspended bool
 	first       int // the first record after it

@@ -31,8 +31,8 @@ type record struct {
 
 	acked bool
 	id    string // as first seen
-	// handedOver means that it may have been a failed letter of a sink that lost its source. Other sinks then get it
-	// even if they have it.
+	// handedOver means that it may have been a failed letter of a sink that lost its source. After a requeue, the
+	// other sinks get it even if they have it, unless they keep an order.
 	handedOver bool
 }
 
@@ -87,8 +87,10 @@ type destination struct {
 	// storedAtLoss is how many records there were when the sink last had a reason to give some up.
 	storedAtLoss int
 
-	// knownFrom is the first record since the sink got its name or a source. It cannot prove that it has earlier ones.
+	// knownFrom is the first record since the sink was added or got a source. It cannot prove that it has earlier ones.
 	knownFrom int
+	// hasGained means that it has gained a source. The previous release forgets what it had finished ahead by then.
+	hasGained bool
 	// calm means that nothing has happened that may repeat a record, since the sink was last idle.
 	calm bool
 	// troubled means that a request has failed since the sink was last idle, so records may be parked.
@@ -241,7 +243,8 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 	}
 	c := &d.claims[r.number]
 	if c.stage != absent {
-		excused := mayBeAbandoned || c.mayBeLost || r.handedOver || c.stage == arrived && !d.calm
+		mayBeRequeued := r.handedOver && !d.isOrdered()
+		excused := mayBeAbandoned || c.mayBeLost || mayBeRequeued || c.stage == arrived && !d.calm
 		if !excused {
 			m.violate("duplicate", "destination %d got %v again, without a crash or a failure to explain it", d.slot, r)
 		}
@@ -309,7 +312,6 @@ func (d *destination) noteDuplicate(r *record, mayBeAbandoned bool) {
 	switch {
 	case r.number >= d.newest[group]:
 		delete(d.rewound, group)
-	case r.bad && r.handedOver: // an operator's requeue gives the dead letter of a former sink to every successor
 	case d.keepsPlace(r) && !mayBeAbandoned:
 		d.rewound[group] = r
 	}

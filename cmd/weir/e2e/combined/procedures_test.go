@@ -197,6 +197,12 @@ func (h *history) rollBack(d *destination, variant int) {
 	h.status()
 	h.happen("rollback")
 	h.end(variant)
+	for _, sink := range h.model.sinks() {
+		if sink.hasGained {
+			sink.allowRepeats()
+			h.suspendBalance(sink)
+		}
+	}
 	h.program = h.programs.previous
 	h.start()
 	switch variant % 4 {

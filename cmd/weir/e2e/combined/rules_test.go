@@ -20,6 +20,7 @@ const (
 	nothingIsUnknown    rule = "no record is unknown, damaged or wrongly dead"
 	firstArrivalInOrder rule = "first arrivals are in order"
 	keyEndsOnNewest     rule = "a key ends on its newest record"
+	sinkContinues       rule = "a sink that continues gets nothing twice"
 	replaySkipsWaiting  rule = "a replay sends no waiting record"
 	replaySucceeds      rule = "a replay to a healthy endpoint succeeds"
 	rescueSucceeds      rule = "a rescue to a healthy endpoint succeeds"
@@ -28,7 +29,7 @@ const (
 
 var rules = []rule{
 	deliveredHasArrived, missingIsShown, storedIsAcked, lossIsCounted, nothingIsUnknown, firstArrivalInOrder,
-	keyEndsOnNewest, replaySkipsWaiting, replaySucceeds, rescueSucceeds, erasureIsComplete,
+	keyEndsOnNewest, sinkContinues, replaySkipsWaiting, replaySucceeds, rescueSucceeds, erasureIsComplete,
 }
 
 // An occasion is a step and a sink for which a rule was due. Counting these, rather than calls, keeps the figures

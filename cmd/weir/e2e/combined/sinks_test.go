@@ -64,32 +64,39 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 	for slot, d := range h.model.destinations {
 		before[slot] = *d
 	}
-	wasSingleSink := h.isSingleSink()
-	hadSinkForAll := h.hasSinkForAll()
 	change()
 	h.routeEverySource()
 	h.noteSelections()
 
+	// On a full disk, a start may be unable to store a sink's target, or a cursor that it needs.
+	mustContinue := !h.hadDiskFault && !h.disk.isFull
 	slowest := 0
+	handsOver := false
 	for slot, d := range h.model.destinations {
-		if before[slot].name != "" {
+		if old := &before[slot]; old.name != "" {
 			slowest = max(slowest, d.backlogBound)
-			h.handOver(&before[slot], d)
+			keepsLetters := d.name == old.name || mustContinue
+			handsOver = handsOver || !keepsLetters || len(h.gained(d, old)) > 0
+			h.handOver(d, keepsLetters)
 		}
 	}
-	// The sources that are not configured go to every sink if none selects them, so each sink may gain those.
-	gainsFormerSources := hadSinkForAll && !h.hasSinkForAll()
 	for _, d := range h.model.sinks() {
 		old := &before[d.slot]
-		h.suspendBalance(d)
 		d.backlogBound = slowest
-		isGained := func(source string) bool { return d.selects(source) && !old.selects(source) }
-		gainsSource := slices.ContainsFunc(h.settings.sources(), isGained)
-		if gainsSource || d.name != old.name || h.isSingleSink() {
+		gained := h.gained(old, d)
+		continues := old.name != "" && h.model.applies(sinkContinues, d, mustContinue)
+		regains := slices.ContainsFunc(gained, func(source string) bool { return slices.Contains(old.selected, source) })
+		if !continues || regains {
 			d.allowRepeats()
+		}
+		if !continues || len(gained) > 0 {
 			d.knownFrom = len(h.model.records)
-		} else if wasSingleSink || gainsFormerSources { // its new cursor lacks what was delivered ahead of a waiting record
-			d.allowRepeats()
+		}
+		// It may also have gained the sources that are not configured, which go to every sink if none selects them.
+		d.hasGained = d.hasGained || continues && old.sources != nil
+		mayInherit := handsOver && (!d.isOrdered() || d.knownFrom > 0)
+		if !continues || mayInherit || !slices.Equal(d.sources, old.sources) {
+			h.suspendBalance(d)
 		}
 	}
 	h.noteLimits()
@@ -97,13 +104,11 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 	h.start()
 }
 
-func (h *history) isSingleSink() bool {
-	sinks := h.model.sinks()
-	return len(sinks) == 1 && sinks[0].name == singleSink && sinks[0].sources == nil
-}
-
-func (h *history) hasSinkForAll() bool {
-	return slices.ContainsFunc(h.model.sinks(), func(d *destination) bool { return d.sources == nil })
+// gained returns the sources that a sink selects after a change, and did not select before it.
+func (h *history) gained(before, after *destination) []string {
+	return slices.DeleteFunc(slices.Clone(h.settings.sources()), func(source string) bool {
+		return before.selects(source) || !after.selects(source)
+	})
 }
 
 // routeEverySource gives the first sink the sources that have none, as weir demands.
@@ -117,10 +122,10 @@ func (h *history) routeEverySource() {
 }
 
 // handOver moves the undelivered records of each source that a sink has lost to the sinks that select the source.
-func (h *history) handOver(old, d *destination) {
+func (h *history) handOver(d *destination, keepsLetters bool) {
 	for i, r := range h.model.records {
 		c := &d.claims[i]
-		staysWithSink := d.selects(r.source) && d.name == old.name
+		staysWithSink := d.selects(r.source) && keepsLetters
 		if staysWithSink || c.stage >= confirmed {
 			continue
 		}
@@ -130,7 +135,7 @@ func (h *history) handOver(old, d *destination) {
 			if r.handedOver && heir != d {
 				heir.claims[i].unordered = true
 			}
-			// A renamed sink counts as a new one, so it gets the letters of the records from before its time.
+			// A sink cannot prove that it has the records from before its time, so it gets their letters.
 			if theirs := &heir.claims[i]; heir != d && i < heir.knownFrom && theirs.stage != absent {
 				heir.calm = false
 				theirs.stage = arrived

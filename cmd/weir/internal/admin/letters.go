@@ -35,6 +35,9 @@ type LetterResult struct {
 	// Parked counts the selected records that are parked or requeued, and Spared those that a drop left out.
 	Parked int `json:"parked,omitempty"`
 	Spared int `json:"spared,omitempty"`
+	// LeftOut counts, by sink, the requeued records of a removed sink that it does not get. It keeps an order and has
+	// had them, so they would arrive after later records of their keys.
+	LeftOut map[string]int `json:"left_out,omitempty"`
 }
 
 const (
@@ -86,6 +89,8 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 		case "drop":
 			do = s.Drop
 			errs = append(errs, s.announceDrop(chunks))
+		case "requeue":
+			s.countLeftOut(chunks, &res)
 		}
 		for _, some := range chunks {
 			changed, err := do(ctx, some...)
@@ -149,6 +154,28 @@ func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *L
 		ids = append(ids, letter.ID)
 	}
 	return slices.AppendSeq(chunks, slices.Chunk(ids, changeChunk)), unreadable
+}
+
+// countLeftOut must precede the requeue, after which the daemon takes the letters away.
+func (s LetterStore) countLeftOut(chunks [][]record.ID, res *LetterResult) {
+	if s.Rewinds == nil {
+		return
+	}
+	rewound := s.Rewinds()
+	for _, ids := range chunks {
+		for _, id := range ids {
+			letter, err := s.Get(id)
+			if err != nil { // the requeue reports it
+				continue
+			}
+			for _, sink := range rewound(&letter) {
+				if res.LeftOut == nil {
+					res.LeftOut = map[string]int{}
+				}
+				res.LeftOut[sink]++
+			}
+		}
+	}
 }
 
 // announceDrop calls s.Dropping for the letters with these ids. It allocates sparingly, because a million letters
@@ -244,6 +271,7 @@ func (o Options) letterRoutes(mux *http.ServeMux) {
 				http.Error(w, err.Error(), http.StatusBadRequest)
 				return
 			}
+			change.Sink = o.presentName(change.Sink)
 			var opener *opening.Opener
 			if o.Records != nil {
 				opener = o.Records.Opener()

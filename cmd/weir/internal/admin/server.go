@@ -28,6 +28,8 @@ type Options struct {
 	Status  func(owner bool) Status
 	History *history.History
 	Metrics http.Handler
+	// PresentName, if not nil, returns the name of the sink that a request means, which may have been renamed.
+	PresentName func(sink string) string
 	// Pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
 	// reports whether the sink exists.
 	Pause func(sink string, yes bool) bool
@@ -70,6 +72,15 @@ type LetterStore struct {
 	Removed bool
 	// Dropping, if not nil, is called before letters are dropped.
 	Dropping func([]record.Coordinate) error
+	// Rewinds, if not nil, returns a function that names the sinks from which a requeued letter is kept at present.
+	Rewinds func() func(*deadletter.Letter) []string
+}
+
+func (o Options) presentName(sink string) string {
+	if o.PresentName == nil {
+		return sink
+	}
+	return o.PresentName(sink)
 }
 
 // configured returns the stores of the sinks that are configured.
@@ -139,7 +150,7 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 		httpadmin.Text(w, http.StatusOK, "the tailed files are scanned\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/set-aside", func(w http.ResponseWriter, r *http.Request) {
-		ids, err := o.SetAside(r.Context(), r.URL.Query().Get("sink"), r.URL.Query().Get("id"))
+		ids, err := o.SetAside(r.Context(), o.presentName(r.URL.Query().Get("sink")), r.URL.Query().Get("id"))
 		text := ""
 		for _, id := range ids {
 			text += id + " is a dead letter; later records are being delivered\n"
@@ -151,7 +162,7 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 		httpadmin.Text(w, http.StatusOK, text)
 	})
 	mux.HandleFunc("POST /api/v1/drain/discard", func(w http.ResponseWriter, r *http.Request) {
-		n, err := o.Discard(r.Context(), r.URL.Query().Get("sink"))
+		n, err := o.Discard(r.Context(), o.presentName(r.URL.Query().Get("sink")))
 		if err != nil {
 			httpadmin.Text(w, http.StatusConflict, fmt.Sprintf("%s discarded: %v\n", units.Count(n, "record"), err))
 			return
@@ -200,7 +211,7 @@ func (o Options) balanceRoutes(mux *http.ServeMux) {
 
 // pause pauses or resumes the sink named in the query, or all sinks if none is named.
 func (o Options) pause(w http.ResponseWriter, r *http.Request, yes bool, done string) {
-	sink := r.URL.Query().Get("sink")
+	sink := o.presentName(r.URL.Query().Get("sink"))
 	if !o.Pause(sink, yes) {
 		httpadmin.Text(w, http.StatusNotFound,
 			"there is no sink "+strconv.Quote(sink)+": weir status lists the sinks\n")

@@ -122,6 +122,8 @@ type Answer struct {
 // SinkState describes one sink and its progress.
 type SinkState struct {
 	Name string `json:"name"` // "default" if the file has a single [sink]
+	// FormerNames has the names that the sink had before it was renamed. Commands still accept them.
+	FormerNames []string `json:"former_names,omitempty"`
 	Sink
 	Sources []string `json:"sources,omitempty"` // sources routed to this sink; empty means all
 	Paths   []string `json:"paths,omitempty"`   // of the requests routed to it; empty means all

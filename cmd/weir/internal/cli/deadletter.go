@@ -57,7 +57,7 @@ func (l *letters) close() error {
 // openLetters opens the named sink's dead letters, or those of all sinks if the name is empty. A
 // named sink does not have to be configured any longer.
 func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error) {
-	names := []string{sink}
+	names := []string{inventory.PresentName(cfg.WAB.Dir, sink)}
 	if sink == "" {
 		names = nil
 		for _, s := range cfg.AllSinks() {

@@ -31,7 +31,8 @@ func newDrainDiscard(s streams) *cobra.Command {
 			return err
 		}
 		i := slices.IndexFunc(st.Sinks, func(k admin.SinkState) bool {
-			return k.Name == *sink || *sink == "" && len(st.Sinks) == 1
+			isNamed := k.Name == *sink || slices.Contains(k.FormerNames, *sink)
+			return isNamed || *sink == "" && len(st.Sinks) == 1
 		})
 		if i < 0 && *sink == "" {
 			return command.Usage(errors.New("--sink-name is required with several sinks: weir status lists them"))

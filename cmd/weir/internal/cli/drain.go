@@ -4,11 +4,22 @@ import (
 	"net/url"
 
 	"github.com/spf13/cobra"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 )
 
 // sinkNameFlag adds a flag that selects one of several sinks.
 func sinkNameFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("sink-name", "", "name of the sink, if there are several (default: all)")
+}
+
+// presentName returns the configured sink that a name stands for, which may be that of a sink before it was renamed.
+func presentName(cfg *config.Config, name string) string {
+	if name == "" || cfg.HasSink(name) {
+		return name
+	}
+	return inventory.PresentName(cfg.WAB.Dir, name)
 }
 
 func newDrain(s streams) *cobra.Command {

@@ -252,10 +252,11 @@ func wantFields(t *testing.T, lines string, want ...map[string]any) {
 // startDaemon runs the daemon of ./weir.toml in this process.
 func startDaemon(t *testing.T) (stop func()) {
 	t.Helper()
-	cfg, err := config.Load(setting.Source{File: "weir.toml"})
+	load := func() (config.Config, error) { return config.Load(setting.Source{File: "weir.toml"}) }
+	cfg, err := load()
 	must(t, err)
 	d, err := daemon.New(daemon.Options{
-		Config: cfg, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Level: new(slog.LevelVar),
+		Config: cfg, Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Level: new(slog.LevelVar), Reread: load,
 	})
 	must(t, err)
 	ctx, cancel := context.WithCancel(t.Context())

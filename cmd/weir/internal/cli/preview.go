@@ -94,9 +94,12 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 		say("the key %s is missing, and is needed by %v. They wait until it is back; see weir key list",
 			datadir.KeyName(id), missing[id])
 	}
-	changes, err := inventory.Changes(dir, plan, codec)
-	migrations, unread := inventory.Migrations(dir, plan, codec)
-	lines = append(lines, describeChanges(changes, migrations)...)
+	change := inventory.PredictSinkChange(dir, &plan.Config, plan.Numbers, codec)
+	defer change.Close()
+	backlogs, err := change.Backlogs()
+	migrations, unread := change.Migrations()
+	lines = slices.Concat(lines, describeSinks(&change.Plan), describeChanges(backlogs, migrations),
+		describeCopies(migrations))
 	return lines, errors.Join(unmeasured, err, unread)
 }
 

@@ -33,13 +33,21 @@ func TestConfigCheckCountsTheCopiesForAnAddedOrderedSink(t *testing.T) {
 				nameCursors(t, "default", "former")
 			}
 
-			want := fmt.Sprintf("  - sink added will also get %d records that are in the log\n", inLog)
+			want := "  - sink default continues where it stopped\n  - sink added is new, and starts where the slowest sink is"
+			if c.mayBeRenamed {
+				want += ". If it is a renamed sink, it can get records again, because the last run did not store the " +
+					"sinks' targets, as versions before 1.8.0 do not. To avoid that, first start this version once with " +
+					"the old names\n  - sink former is removed"
+			}
+			want += fmt.Sprintf("\n  - sink added will also get %d records that are in the log\n", inLog)
 			if c.mayBeRenamed {
 				want += fmt.Sprintf("  - sink former will not get %d records that wait for it. They go to the sinks "+
 					"that take their source, unless those have them\n", inLog)
 			}
 			if c.getsCopies {
 				want += fmt.Sprintf("  - sink added will also get %d records that sink default has spilled\n", spilled)
+				want += fmt.Sprintf("  - to keep the order, sink added first gets a copy of %d records (18.3 MiB) that "+
+					"sink default has spilled or parked\n", spilled)
 			}
 			out := output(t, "config", "check")
 			if !strings.Contains(out, "this configuration means:\n"+want+"\n") {

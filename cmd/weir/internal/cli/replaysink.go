@@ -43,7 +43,7 @@ func (f *replayFlags) destination(cfg *config.Config) (destination, error) {
 		}
 		cfg = &other
 	}
-	sink, err := chooseSink(cfg.AllSinks(), f.sink)
+	sink, err := chooseSink(cfg.AllSinks(), presentName(cfg, f.sink))
 	switch {
 	case err != nil || f.stdout:
 	case sink.Type == "weida":

@@ -38,6 +38,7 @@ func newSink(s streams) *cobra.Command {
 		if len(args) > 0 {
 			text = args[0]
 		}
+		*only = presentName(&cfg, *only)
 		var errs []error
 		for _, one := range cfg.AllSinks() {
 			if *only == "" || *only == one.Name {

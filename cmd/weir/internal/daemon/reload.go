@@ -106,6 +106,7 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 		rl.unlimited.Warn(warning)
 	}
 	rl.settings.replace(plan.Config)
+	rl.sinks.noteTargets(&plan.Config)
 	rl.sinks.findTemporaryOutputs(&plan.Config)
 	rl.sinks.logHints(&plan.Config)
 	rl.tuner.tune(plan.Config)

@@ -42,10 +42,11 @@ type sinkSet struct {
 // list describes the sinks to the engine, which opens them in this order.
 func (set *sinkSet) list(cfg config.Config) (all []engine.Sink) {
 	set.holds = set.findHolds(&cfg)
-	for _, s := range cfg.AllSinks() {
+	for i, s := range cfg.AllSinks() {
 		described := engine.Sink{
 			Name: s.Name, Cursor: cfg.CursorName(s), Sources: cfg.SourcesFor(s, set.storage.routes),
-			Held: set.holds[s.Name] != "",
+			Held: set.holds[s.Name] != "", OrderKey: cfg.DrainOf(s).OrderKey, Target: set.targetOf(s),
+			BacklogLimit: func() int64 { return set.backlogLimit(i) },
 		}
 		if cfg.LabelsSinks() {
 			described.Labels = []any{"sink", s.Name}
@@ -61,6 +62,29 @@ func (set *sinkSet) list(cfg config.Config) (all []engine.Sink) {
 		all = append(all, described)
 	}
 	return all
+}
+
+// targetOf returns engine.Sink.Target. A held sink has no destination yet.
+func (set *sinkSet) targetOf(s *config.Sink) string {
+	if set.holds[s.Name] != "" {
+		return ""
+	}
+	return s.TargetDigest(set.storage.engine.Instance())
+}
+
+// noteTargets tells the engine of the destinations after a reload, by which it recognizes a renamed sink.
+func (set *sinkSet) noteTargets(cfg *config.Config) {
+	targets := map[string]string{}
+	for _, s := range cfg.AllSinks() {
+		targets[s.Name] = set.targetOf(s)
+	}
+	set.storage.engine.SetTargets(targets)
+}
+
+// backlogLimit implements engine.Sink.BacklogLimit for the sink with that index.
+func (set *sinkSet) backlogLimit(sink int) int64 {
+	cfg := set.settings.config()
+	return cfg.AllSinks()[sink].BacklogLimit(set.storage.engine.MaxBytes())
 }
 
 // opened completes the set once the engine is open.
@@ -175,7 +199,9 @@ func (set *sinkSet) pause(sink string, yes bool) bool {
 // letters returns the dead letters of each sink, with those of removed sinks first.
 func (set *sinkSet) letters() (all []admin.LetterStore) {
 	for _, q := range set.removed {
-		all = append(all, admin.LetterStore{Sink: q.Name, Store: q.Letters, Removed: true})
+		all = append(all, admin.LetterStore{
+			Sink: q.Name, Store: q.Letters, Removed: true, Rewinds: set.storage.engine.Rewinds,
+		})
 	}
 	for _, v := range set.deliveries {
 		dropping := func(letters []record.Coordinate) error {

@@ -97,6 +97,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		left := rp.sinks.deliveries[i].Undelivered()
 		undelivered = append(undelivered, left)
 		state := rp.sinks.deliveries[i].status(left, cfg.DrainOf(s).Linger, owner)
+		state.FormerNames = rp.storage.engine.FormerNames(s.Name)
 		state.Type = s.Type
 		state.Target = s.Target()
 		state.Identity = rp.sinks.deliveries[i].identity()

@@ -6,13 +6,13 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/storage/cursorplan"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -22,21 +22,22 @@ type Change struct {
 	Loses int64 // records that wait for it, and that it will not get
 }
 
-// Changes returns, by the name of the sink, how starting with a plan changes the backlog. It reads the
+// Backlogs returns, by the name of the sink, how the start changes the backlog. It reads the
 // backlog only if sinks or routes have changed, and leaves out the records that it cannot read.
-func Changes(fsys vfs.FS, plan *Plan, codec *segment.Codec) (map[string]Change, error) {
+func (c *SinkChange) Backlogs() (map[string]Change, error) {
+	fsys := c.data
 	segments, err := segfile.List(fsys)
 	if err != nil || len(segments) == 0 {
 		return nil, err
 	}
 	for i := range segments {
-		segments[i].Codec = codec
+		segments[i].Codec = c.codec
 	}
 	changes, plans := map[string]Change{}, map[int]*shardPlan{}
 	for _, info := range segments {
 		p := plans[info.Shard]
 		if p == nil {
-			if p, err = planShard(fsys, plan, segments, info.Shard); err != nil {
+			if p, err = planShard(fsys, &c.Plan, segments, info.Shard); err != nil {
 				return nil, err
 			}
 			plans[info.Shard] = p
@@ -65,31 +66,42 @@ type shardPlan struct {
 	differs       bool
 }
 
-func planShard(fsys vfs.FS, plan *Plan, segments []segfile.Info, shard int) (*shardPlan, error) {
-	log, stored, err := datadir.ShardCursors(fsys, shard)
+func planShard(fsys vfs.FS, plan *sinkplan.Plan, segments []segfile.Info, shard int) (*shardPlan, error) {
+	log, _, err := datadir.ShardCursors(fsys, shard)
 	if err != nil {
 		return nil, err
+	}
+	stored := map[string]cursorfile.State{} // by the names after the change
+	sources := map[string]record.SourceSet{}
+	for name, cursors := range plan.Removed {
+		if cursor, exists := cursors[shard]; exists {
+			stored[name] = cursor
+		}
+	}
+	for _, s := range plan.Sinks {
+		sources[s.Name] = s.Sources
+		cursor, exists := s.Former[shard]
+		if slices.Contains(s.LeavesLog, shard) { // the log's cursor lists no sources, because it has all of them
+			cursor = cursor.Reroute(record.SourceSet{}, log.Next)
+		}
+		if exists {
+			stored[s.Name] = cursor
+		}
 	}
 	found := cursorplan.Shard{Oldest: log.Next, Stored: stored, HasBacklog: func(from segfile.Position) bool {
 		return slices.ContainsFunc(segments, func(info segfile.Info) bool {
 			return info.Shard == shard && hasRecordsFrom(fsys, info, from)
 		})
 	}}
-	after, inherits := found.Starts(plan.Sources)
+	after, inherits := found.Starts(sources)
 	p := &shardPlan{oldest: log.Next, before: stored, after: after}
-	if len(after) == 0 {
-		p.after[config.DefaultName] = log
-	}
-	if len(stored) == 0 {
-		p.before = map[string]cursorfile.State{config.DefaultName: log}
-	}
 	p.differs = inherits || !maps.EqualFunc(p.before, p.after, func(a, b cursorfile.State) bool {
 		return len(a.Routes) == 0 ||
 			slices.EqualFunc(a.Routes, b.Routes, func(x, y cursorfile.Route) bool { return x.Source == y.Source })
 	})
 	for name, st := range p.before {
 		if next, kept := p.after[name]; kept && len(st.Routes) == 0 { // its sources are taken to be the same
-			p.before[name] = st.Reroute(sourcesOf(next), log.Next)
+			p.before[name] = st.Reroute(tally.SourcesOf(next), log.Next)
 		}
 	}
 	return p, nil
@@ -109,14 +121,6 @@ func hasRecordsFrom(fsys vfs.FS, info segfile.Info, from segfile.Position) bool 
 	}
 	last := segfile.Position{Segment: info.Number, Index: info.Records}
 	return info.Records > 0 && !last.Before(from)
-}
-
-func sourcesOf(st cursorfile.State) record.SourceSet {
-	var all []record.Source
-	for _, r := range st.Routes {
-		all = append(all, record.Source(r.Source))
-	}
-	return record.SetOf(all...)
 }
 
 // count adds a record to changes.

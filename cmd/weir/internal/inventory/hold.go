@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/engine/sinkplan"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -36,7 +37,7 @@ func Hold(data vfs.FS, codec *segment.Codec, cfg *config.Config, s *config.Sink,
 	}
 	usesLogCursor := cfg.CursorName(s) == config.LogCursor
 	letters := findWaitingLetters(data, cfg.WAB.Dir, codec)
-	hadOtherSinks := usesLogCursor && (hasNamedCursors(data) || letters.fromEndpoint)
+	hadOtherSinks := usesLogCursor && (hadSeveralSinks(data) || letters.fromEndpoint)
 	if usedDefaultFile(entries) && !hadOtherSinks {
 		return ""
 	}
@@ -61,10 +62,13 @@ func usedDefaultFile(entries []vfs.Entry) bool {
 	return everUsed && !slices.ContainsFunc(entries, datadir.IsOtherSinkFile)
 }
 
-func hasNamedCursors(data vfs.FS) bool {
-	all, _ := datadir.Cursors(data) // opening the log reports the error
-	_, usesLogCursor := all[config.LogCursor]
-	return !usesLogCursor
+// hadSeveralSinks reports whether the last run had [[sink]] sections. A [sink] too can have a named cursor for a while.
+func hadSeveralSinks(data vfs.FS) bool {
+	_, named, _ := datadir.AllCursors(data) // opening the log reports the error
+	if sinkplan.ReadRoster(data).HadOnlySink() {
+		delete(named, config.DefaultName)
+	}
+	return len(named) > 0
 }
 
 // hasUnreadRecords reports whether there may be records that no backlog counts, since they are encrypted with a

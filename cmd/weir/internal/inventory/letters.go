@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
@@ -50,4 +51,15 @@ func spilledPositions(data vfs.FS, dataPath string, codec *segment.Codec, want f
 		return err
 	})
 	return all, err
+}
+
+// PresentName returns the name of the sink that was once called name in a data directory, or else name.
+func PresentName(dataPath, name string) string {
+	data, err := vfs.OpenDir(dataPath)
+	if err != nil { // whoever uses the name reports that
+		return name
+	}
+	defer data.Close() // it is only read
+	queues, _ := datadir.Queues(data)
+	return sinkplan.ReadRoster(data).PresentName(name, queues)
 }

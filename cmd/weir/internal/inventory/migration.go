@@ -2,15 +2,15 @@ package inventory
 
 import (
 	"errors"
+	"io/fs"
 	"slices"
+	"strings"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -24,58 +24,76 @@ type Migration struct {
 	Staying int64
 	// Gains counts the spilled records that each other sink gets, by its name.
 	Gains map[string]int64
+	// Copies has, by the same names, the letters of all kinds that stay in the queue, and that a backfill copies.
+	Copies map[string]Amount
 }
 
-// Migrations predicts them for a start with a plan. After an error, the result has the letters that could be read.
-func Migrations(data vfs.FS, plan *Plan, codec *segment.Codec) (all []Migration, err error) {
-	cfg := &plan.Config
-	sinks := cfg.AllSinks()
-	former, unread := datadir.Cursors(data)
-	inLog, unlisted := notPassed(data)
-	var successors []*account.Successor
-	kept := map[string]record.SourceSet{}
-	var cursors []string
-	mayBackfill := false
-	for _, s := range sinks {
-		cursors = append(cursors, cfg.CursorName(s))
-		kept[s.Name] = cfg.SourcesFor(s, plan.Numbers)
-		successors = append(successors, account.NewSuccessor(kept[s.Name], cfg.DrainOf(s), former[cfg.CursorName(s)], inLog))
-		mayBackfill = mayBackfill || successors[len(successors)-1].MayLack()
-	}
-	mayBeRenamed := func(s *config.Sink) bool { return datadir.MayBeRenamed(cfg.CursorName(s), former, cursors) }
-	names, err := datadir.Queues(data)
-	for _, name := range names {
-		sources, isConfigured := kept[name]
-		if isConfigured && sources.All() && !mayBackfill {
-			continue
+// Amount is a number of records, and the size of their payloads.
+type Amount struct{ Records, Bytes int64 }
+
+// Migrations predicts them. After an error, the result has the letters that could be read.
+func (c *SinkChange) Migrations() (all []Migration, err error) {
+	mayBackfill := slices.ContainsFunc(c.Successors, (*account.Successor).MayLack)
+	add := func(h Migration, queueName string, origin account.Origin, keeps func(record.Source) bool) {
+		queue, failed := c.queue(queueName)
+		if failed == nil {
+			h.Gains = map[string]int64{}
+			h.Copies = map[string]Amount{}
+			failed = c.countLetters(&h, queue, origin, keeps)
 		}
-		queue, failed := OpenQueue(cfg.WAB.Dir, name, codec)
-		if failed != nil {
-			err = errors.Join(err, failed)
-			continue
-		}
-		h := Migration{Sink: name, Removed: !isConfigured, Gains: map[string]int64{}}
-		keeps := func(source record.Source) bool { return isConfigured && sources.Has(source) }
-		for t, damage := range account.Transfers(queue.All(), keeps, successors) {
-			if damage != nil {
-				failed = damage
-				continue
-			}
-			h.count(&t, func(successor int) string { return sinks[successor].Name })
-		}
-		if isConfigured && mayBackfill {
-			h.countCopies(queue, sources, backfilledFrom(cfg, name, successors, mayBeRenamed))
-		}
-		queue.Close()
-		if h.Spilled+h.Parked+h.Dead+h.Staying > 0 || len(h.Gains) > 0 {
+		if h.Spilled+h.Parked+h.Dead+h.Staying > 0 || len(h.Copies) > 0 {
 			all = append(all, h)
 		}
-		err = errors.Join(err, failed)
+		if !errors.Is(failed, fs.ErrNotExist) { // a new sink has no queue
+			err = errors.Join(err, failed)
+		}
 	}
+	for i, s := range c.Sinks {
+		if !s.Sources.All() || mayBackfill {
+			origin := account.Origin{Options: c.config.DrainOf(c.config.AllSinks()[i])}
+			add(Migration{Sink: s.Name}, s.QueueName(), origin, s.Sources.Has)
+		}
+	}
+	for _, name := range c.RemovedQueues {
+		add(Migration{Sink: name, Removed: true}, name, account.Origin{}, func(record.Source) bool { return false })
+	}
+	slices.SortFunc(all, func(a, b Migration) int { return strings.Compare(a.Sink, b.Sink) })
 	if len(all) > 0 { // otherwise the cursors and segments do not matter
-		err = errors.Join(err, unread, unlisted)
+		err = errors.Join(err, c.Unread)
 	}
 	return all, err
+}
+
+// countLetters counts the letters that leave a queue, and the copies of those that its sink keeps.
+func (c *SinkChange) countLetters(h *Migration, queue *account.Stored, origin account.Origin,
+	keeps func(record.Source) bool,
+) (unread error) {
+	for t, err := range account.Transfers(queue.All(), keeps, c.Successors) {
+		if err != nil {
+			unread = err
+			continue
+		}
+		h.count(&t, func(successor int) string { return c.Sinks[successor].Name })
+	}
+	for i, s := range c.Sinks {
+		if !c.Successors[i].MayLack() || !slices.Contains(s.CopiesFrom, h.Sink) {
+			continue
+		}
+		for letter, err := range queue.All() {
+			if err == nil && keeps(letter.Source) && c.Successors[i].Copies(&letter, origin) {
+				h.countCopy(s.Name, &letter)
+			}
+		}
+	}
+	return unread
+}
+
+func (h *Migration) countCopy(to string, letter *deadletter.Letter) {
+	before := h.Copies[to]
+	h.Copies[to] = Amount{Records: before.Records + 1, Bytes: before.Bytes + int64(len(letter.Payload))}
+	if letter.Kind() == deadletter.Spilled {
+		h.Gains[to]++
+	}
 }
 
 func (h *Migration) count(t *account.Transfer, nameOf func(successor int) string) {
@@ -92,36 +110,6 @@ func (h *Migration) count(t *account.Transfer, nameOf func(successor int) string
 		h.Spilled++
 		for _, successor := range t.To {
 			h.Gains[nameOf(successor)]++
-		}
-	}
-}
-
-// backfilledFrom returns, by name, the sinks that can get copies from the configured sink called origin.
-func backfilledFrom(cfg *config.Config, origin string, successors []*account.Successor,
-	mayBeRenamed func(*config.Sink) bool,
-) map[string]*account.Successor {
-	sinks := cfg.AllSinks()
-	from := sinks[slices.IndexFunc(sinks, func(s *config.Sink) bool { return s.Name == origin })]
-	takers := map[string]*account.Successor{}
-	for i, s := range sinks {
-		isLeftOut := mayBeRenamed(s) && !account.HasSameKeys(cfg.DrainOf(from), cfg.DrainOf(s))
-		if s.Name != origin && !isLeftOut {
-			takers[s.Name] = successors[i]
-		}
-	}
-	return takers
-}
-
-// countCopies counts the spilled records that stay in the queue, and that a backfill copies.
-func (h *Migration) countCopies(queue *account.Stored, kept record.SourceSet, takers map[string]*account.Successor) {
-	for letter, err := range queue.All() {
-		if err != nil || letter.Kind() != deadletter.Spilled || !kept.Has(letter.Source) { // the caller has the error
-			continue
-		}
-		for name, taker := range takers {
-			if taker.Lacks(&letter) {
-				h.Gains[name]++
-			}
 		}
 	}
 }

@@ -3,7 +3,6 @@ package inventory
 import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -15,8 +14,6 @@ type Plan struct {
 	// Numbers has a number for each route. If Renumbered is set, they differ from the stored ones.
 	Numbers    config.Numbers
 	Renumbered bool
-	// Sources has what the sink of each named cursor takes.
-	Sources map[string]record.SourceSet
 
 	// NewKeys are the keys that a reload brings, or nil if they stay.
 	NewKeys [][]byte
@@ -35,7 +32,7 @@ type Running struct {
 // NewPlan works out what weir runs if it is given next. running is nil for a start. It changes nothing in the
 // data directory.
 func NewPlan(data vfs.FS, codec *segment.Codec, running *Running, next config.Config) (*Plan, error) {
-	p := &Plan{Update: config.Update{Config: next}, Sources: map[string]record.SourceSet{}}
+	p := &Plan{Update: config.Update{Config: next}}
 	if running == nil {
 		p.MissingKeys, p.KeysUnread = datadir.Keys(data, codec, datadir.FirstGroup)
 	} else {
@@ -57,10 +54,5 @@ func NewPlan(data vfs.FS, codec *segment.Codec, running *Running, next config.Co
 		return nil, err
 	}
 	p.Renumbered = p.Numbers != stored
-	for _, sink := range p.Config.AllSinks() {
-		if name := p.Config.CursorName(sink); name != config.LogCursor {
-			p.Sources[name] = p.Config.SourcesFor(sink, p.Numbers)
-		}
-	}
 	return p, nil
 }

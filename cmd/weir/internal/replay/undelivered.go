@@ -99,7 +99,11 @@ func waiting(cursor cursorfile.State) tally.Ranges {
 			backlog.From = route.From
 		}
 	}
-	return tally.Ranges{backlog}.Without(tally.Union(cursor.Finished))
+	finished := tally.Union(cursor.Finished)
+	for _, receipt := range cursor.Receipts {
+		finished = tally.Union(finished, receipt.Ranges)
+	}
+	return tally.Ranges{backlog}.Without(finished)
 }
 
 func givenUp(cursor cursorfile.State) tally.Ranges {
