@@ -27,6 +27,8 @@
 //	restarted  a lineage of 42 runs: those of confirmed segments, and one whose segment was found unsealed
 //	rerouted   a tally with a coverage, which proves that its sink has had the parked record of a removed sink
 //	backfilled two added sinks that keep an order: the tally of one has backfilled routes, the other gained routes
+//	continued  a renamed sink in the roster, whose cursor has a receipt because it has gained a source
+//	copying    an added sink whose tally says how far its backfill in parts has come
 //	verified   a stored request whose signature the source has verified, with the id of its event
 //	subscribed the filter that an MQTT connector has subscribed to; internal/messaging/connectors tests it
 //	history    two samples of the live page's charts

@@ -47,6 +47,7 @@ const (
 	ofVersion140 = "1f0a5c58-broker"
 	ofVersion150 = "123c9db8-broker"
 	ofVersion160 = "3cfc378f-broker"
+	ofVersion170 = "377ed397-broker"
 )
 
 func TestGoldenArrivalTimesAreRead(t *testing.T) {
@@ -66,7 +67,7 @@ func TestGoldenArrivalTimesAreRead(t *testing.T) {
 // A store that cannot use the checkpoint rebuilds its index, and appends a new one.
 func TestGoldenCheckpointIsUsed(t *testing.T) {
 	for _, name := range []string{
-		withCheckpoint, withOrigins, withCheckpoint2, ofVersion130, ofVersion140, ofVersion150, ofVersion160,
+		withCheckpoint, withOrigins, withCheckpoint2, ofVersion130, ofVersion140, ofVersion150, ofVersion160, ofVersion170,
 	} {
 		t.Run(name, func(t *testing.T) { wantCheckpointUsed(t, name) })
 	}
@@ -97,7 +98,7 @@ func wantCheckpointUsed(t *testing.T, name string) {
 func TestGoldenJournalsOpenWhole(t *testing.T) {
 	for _, name := range []string{
 		"d0e41e2-broker", "5388857-broker", withCheckpoint, "ab25f500-broker", withTimes, withOrigins, withCheckpoint2,
-		ofVersion130, ofVersion140, ofVersion150, ofVersion160,
+		ofVersion130, ofVersion140, ofVersion150, ofVersion160, ofVersion170,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()

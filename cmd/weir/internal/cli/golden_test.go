@@ -26,6 +26,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/daemon"
+	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/wab"
@@ -47,7 +48,8 @@ type golden struct {
 	Names      []admin.Name
 	Inputs     map[string]string // of weir push, by its --name
 	Deliveries []delivery
-	Order      []string // the ids of the deliveries, if they share an order key
+	Order      []string          // the ids of the deliveries, if they share an order key
+	Renames    map[string]string // the present name of a sink, by a former one
 	Replayed   []map[string]any
 	Balances   map[string]admin.Balance // by sink, after the deliveries
 }
@@ -70,6 +72,8 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"123c9db8-verified", "a1055956-restarted", "124b49e3-rerouted",
 		"3cfc378f-encrypted", "3cfc378f-pushed", "3cfc378f-forwarded", "3cfc378f-ranged", "3cfc378f-verified",
 		"3cfc378f-restarted", "3cfc378f-rerouted", "3cfc378f-parked", "4878aa01-backfilled",
+		"377ed397-encrypted", "377ed397-pushed", "377ed397-forwarded", "377ed397-ranged", "377ed397-parked",
+		"377ed397-backfilled", "af826343-continued", "af826343-copying",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
@@ -102,6 +106,11 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 			output(t, "drain", "wait")
 			wantNames(t, want)
 			wantBalances(t, want)
+			for former, present := range want.Renames {
+				if got := inventory.PresentName("data", former); got != present {
+					t.Errorf("sink %s is now called %s, want %s", former, got, present)
+				}
+			}
 			stop()
 			if got := end.deliveries(); len(owed) == 0 || !maps.Equal(got, owed) {
 				t.Errorf("delivered %v\nwant      %v", got, owed)
@@ -120,6 +129,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 func TestGoldenRetainedSegmentsAreReplayed(t *testing.T) {
 	for _, name := range []string{
 		"80bcba85-retained", "77adef63-retained", "1f0a5c58-retained", "123c9db8-retained", "3cfc378f-retained",
+		"377ed397-retained",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)

@@ -523,6 +523,64 @@ def backfilled(w: Work) -> None:
     w.finish([failing["kept"], *failing.values(), *in_log * 3])
 
 
+def continued(w: Work) -> None:
+    def configure(name: str, sources: list[str], drain: str) -> None:
+        sinks = "".join(
+            f'[[sink]]\nname = "{sink}"\ntype = "http"\nsource = {json.dumps(takes)}\n[sink.http]\n'
+            f'url = "http://127.0.0.1:@ENDPOINT@/{path}"\n'
+            for sink, takes, path in ((name, sources, "first"), ("other", ["file"], "other")))
+        settings = f'[drain]\nfresh_first = true\nbatch_records = 2\n{drain}[source.file]\npaths = ["@DIR@/app.log"]\n'
+        w.configure(config("", settings + sinks))
+
+    configure("former", ["socket"], "request_rate_limit = 2\n")
+    p = w.weir()
+    records = w.push([b"old %d" % n for n in range(20)])
+    until(lambda: json.loads(w.run("weir status --json"))["sinks"][0].get("fresh"))
+    records += w.push([b"new 1", b"new 2"])
+    until(lambda: any(r["body"] == encode(b"new 2") for r in w.endpoint.accepted))
+    stop(p)
+    w.endpoint.status = down
+    configure("renamed", ["socket", "file"], "")
+    stop(w.weir())  # only a receipt now says that the sink has had the new records
+    delivered = {r["body"] for r in w.endpoint.accepted}
+    shutil.rmtree(w.dir / "data/progress")  # it names the scratch directory; other kinds cover the format
+    w.finish([body for body in records if encode(body) not in delivered])
+    w.want["renames"] = {"former": "renamed"}
+
+
+def copying(w: Work) -> None:
+    def configure(*sinks: tuple[str, str]) -> None:
+        text = config('compression = "zstd"\n', "[drain]\norder_key = '{.order}'\n" + "".join(
+            f'[[sink]]\nname = "{name}"\ntype = "http"\n{limit}[sink.http]\n'
+            f'url = "http://127.0.0.1:@ENDPOINT@/{name}"\n' for name, limit in sinks))
+        w.configure(text.replace("64KiB", "4MiB"))
+
+    def parked() -> int:
+        w.push([b'{"order": "other"}'])  # shows that the endpoint works
+        return json.loads(w.run("weir status --json"))["sinks"][0]["balance"]["parked"]
+
+    def copies() -> int:
+        return sum(r["request"] == "POST /added" for r in w.endpoint.accepted)
+    records = [json.dumps({"order": "stuck", "step": n, "text": "0" * 100_000}).encode() for n in range(12)]
+    w.endpoint.status = lambda path, body: 500 if b"stuck" in body and (path == "/first" or copies() == 3) else 200
+    configure(("first", ""))
+    p = w.weir()
+    w.push(records)
+    until(lambda: parked() == len(records))
+    until(lambda: json.loads(w.run("weir status --json"))["backlog_records"] == 0)
+    stop(p)
+    configure(("first", ""), ("added", 'max_backlog_bytes = "1MiB"\n'))
+    p = w.weir()
+    until(lambda: copies() == 3)
+    stop(p)
+    for reserve in w.dir.glob("data/deadletter*/reserve"):  # they are large; the kind parked covers them
+        reserve.unlink()
+    # The first sink is removed, and only the tally says that the added one has had the first three records.
+    configure(("added", ""))
+    w.finish(records[3:])
+    w.want["order"] = [r["key"] for r in w.endpoint.accepted]
+
+
 def verified(w: Work) -> None:
     w.env["SECRET"] = SECRET
     secret = 'signing_secret_env = "SECRET"\n'
@@ -651,7 +709,7 @@ def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
     later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, backfilled, verified, subscribed,
-             connected)
+             connected, continued, copying)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
