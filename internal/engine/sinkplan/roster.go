@@ -74,11 +74,12 @@ func (r Roster) next(sinks []Sink) (next Roster) {
 	return next
 }
 
-// WithTargets returns a copy with other targets for the sinks that have those names.
+// WithTargets returns a copy with other targets for the sinks that have those names. An empty one, as of a held sink,
+// changes nothing.
 func (r Roster) WithTargets(targets map[string]string) Roster {
 	changed := slices.Clone(r)
 	for i, entry := range changed {
-		if target, ok := targets[entry.Name]; ok {
+		if target := targets[entry.Name]; target != "" {
 			changed[i].Target = target
 		}
 	}

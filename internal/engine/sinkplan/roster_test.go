@@ -13,7 +13,7 @@ import (
 func TestARosterReplacesTheLastOne(t *testing.T) {
 	disk := vfstest.NewDisk()
 	first := Roster{{Name: "a", Target: "1", FormerNames: []string{"old"}}}
-	second := first.WithTargets(map[string]string{"a": "2"})
+	second := first.WithTargets(map[string]string{"a": "2"}).WithTargets(map[string]string{"a": ""})
 	for _, roster := range []Roster{first, second, second} {
 		if err := roster.Store(disk); err != nil {
 			t.Fatal(err)
@@ -22,8 +22,8 @@ func TestARosterReplacesTheLastOne(t *testing.T) {
 			t.Errorf("got %v, want %v", got, roster)
 		}
 	}
-	if got := disk.Names(); !slices.Equal(got, []string{"sinks_2"}) || first[0].Target != "1" {
-		t.Errorf("the files are %v, and the first roster is %v", got, first)
+	if got := disk.Names(); !slices.Equal(got, []string{"sinks_2"}) || first[0].Target+second[0].Target != "12" {
+		t.Errorf("the files are %v, and the rosters are %v and %v", got, first, second)
 	}
 }
 
