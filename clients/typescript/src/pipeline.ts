@@ -85,7 +85,8 @@ export class Pipeline {
   get waiting(): number {
     const probing = this.#failingSince !== undefined || this.#oversized === this.writer.settled + 1;
     if (probing && this.#inFlight > 0) return 0;
-    return this.#records.length - this.#inFlight + (this.#nextPush() === undefined ? 0 : 1);
+    const push = this.pushes.first;
+    return this.#records.length - this.#inFlight + (push !== undefined && this.#fits(push) ? 1 : 0);
   }
 
   /** Whether the record of a push has no outcome yet. */
@@ -93,12 +94,10 @@ export class Pipeline {
     return this.pushes.length > 0 || this.#lastPush > this.writer.settled;
   }
 
-  /** Returns the oldest waiting push if it fits. Pushes have twice the room, so that sends cannot starve them. */
-  #nextPush(): Push | undefined {
-    const push = this.pushes.first;
-    if (push === undefined || this.length === 0) return push;
-    const fits = this.length < 2 * this.#maxRecords && this.#bytes + push.frame.length <= 2 * this.#maxBytes;
-    return fits ? push : undefined;
+  /** Whether a push may enter. Pushes have twice the room, so that sends cannot starve them. */
+  #fits(push: Push): boolean {
+    if (this.length === 0) return true;
+    return this.length < 2 * this.#maxRecords && this.#bytes + push.frame.length <= 2 * this.#maxBytes;
   }
 
   /** The number of records in flight. */
@@ -124,11 +123,12 @@ export class Pipeline {
    * queued. Pass the result to a single write call: completion is tracked per chunk.
    */
   nextChunk(): Buffer {
-    for (let push = this.#nextPush(); push !== undefined; push = this.#nextPush()) {
-      this.pushes.remove(push);
-      this.add(push.frame, push.report);
+    this.pushes.take((push) => {
+      if (!this.#fits(push)) return false;
+      this.add(push.frame, (outcome) => push.report(outcome));
       this.#lastPush = this.writer.settled + this.length;
-    }
+      return true;
+    });
     const ahead = this.#inFlight;
     const oversized = this.writer.settled + ahead + 1 === this.#oversized;
     const frames = [this.#records.at(ahead)!.frame];

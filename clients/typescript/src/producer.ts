@@ -91,6 +91,7 @@ export class Producer {
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#maxWaitingBytes = options.waitingBytes;
     this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024, this.#timeoutMs);
+    this.#pipeline.pushes.gaveUp = () => this.#settled();
     this.#backoff = new Backoff(
       options.minBackoffMs ?? 50,
       options.maxBackoffMs ?? 5_000,
@@ -165,11 +166,11 @@ export class Producer {
     const fenced = this.#pipeline.fenced;
     if (fenced !== undefined) throw new NotSentError(`the record was not sent: ${textOf(fenced)}`, { cause: fenced });
     if (this.#closing) throw new ClosedError("the producer is closed");
-    const acked = this.#pipeline.pushes.add(frame, timeoutMs, options.signal, () => this.#settled());
+    const acked = this.#pipeline.pushes.add(frame, timeoutMs, options.signal);
     const backingOff = this.#retry !== undefined && this.#retryAt > performance.now() + RECONNECT_MS;
     if (backingOff) this.#scheduleRetry(0);
     this.#pumpSoon();
-    return acked;
+    await acked;
   }
 
   /**
