@@ -24,8 +24,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 WEIR = ROOT / "bin" / "weir"
 CALLS = ("client", "wrapped", "push")
-TURNS = 5
-TURN_SECONDS = 1.0
+TURNS = 11
+TURN_SECONDS = 0.5
 RESTARTS = 20
 
 # Each program says that it is ready, pushes until it reads a line, and prints its acks, errors and seconds.

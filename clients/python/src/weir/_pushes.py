@@ -89,7 +89,7 @@ class Pushes:
 
     def reject(self, kind: type[WeirError], why: str) -> None:
         """End all queued pushes, each with its own error."""
-        while (push := self.first()) is not None:
+        for push in self._queue.copy():  # a caller that is woken here may already push again
             if self.remove(push):
                 push.end(kind(f"the record was not sent: {why}"))
 
