@@ -394,10 +394,12 @@ async function run() {
 	for (let n = 0; ; n++) {
 		try {
 			await refresh();
+			document.body.classList.remove("stale");
 			if (n % 5 === 0) await history();
 			else draw();
 		} catch (err) {
 			n = -1; // reload the history as soon as weir is back
+			document.body.classList.add("stale");
 			$("accepted").className = "bad";
 			$("accepted").dataset.shown = "";
 			$("accepted").replaceChildren(make("b", {}, "weir is not responding."), make("span", { class: "sub" }, `The data below is out of date. Is the daemon running? Check: journalctl -u weir (${err.message})`));
