@@ -37,7 +37,31 @@ groups:
         annotations:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md
           summary: "queue {{ $labels.queue }} cannot store messages"
-          description: "The disk is full or failing. Run weida queue list for the cause."
+          description: "The disk is full, failing or hung. Run weida queue list for the cause."
+      - alert: WeidaDeliveryStalled
+        expr: >-
+          (weida_queue_delivery_stalled
+          or (last_over_time(weida_queue_delivery_stalled[5m]) and on (job, instance) up == 0)) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md#stalls
+          summary: "delivery from queue {{ $labels.queue }} is stalled"
+          description: "A consumer has stopped, or dead letters cannot move. Run weida queue list for the cause."
+      # A queue that has had no consumer for most of the last day has none on purpose.
+      - alert: WeidaMessagesOld
+        expr: >-
+          last_over_time(weida_queue_oldest_message_age_seconds[2m]) > 600
+          and avg_over_time((weida_queue_consumers > bool 0)[1d:1m]) > 0.5
+          unless last_over_time(weida_queue_delivery_stalled[2m]) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md#monitoring
+          summary: "a message has been in queue {{ $labels.queue }} for {{ $value | humanizeDuration }}"
+          description: "Its consumers have exited or are too slow, or one message keeps failing. Run weida queue list."
       - alert: WeidaConnectorDegraded
         expr: >-
           (min without (instance) (weida_connector_ready)

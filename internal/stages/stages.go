@@ -24,22 +24,42 @@ const (
 	Drain     // of a sink, for one shard
 	DLQWorker // of a sink
 
-	// Kinds is the number of kinds.
+	// Kinds is the number of weir's kinds.
 	Kinds
+)
+
+// The kinds of stage in a broker. All but the last belong to a queue.
+const (
+	Store Kind = Kinds + iota // calls that write to the store
+	StoreRead
+	Dispatch // the loop that stores a step, confirms its messages and hands them to consumers
+	Consumer
+	DeadLetterMove
+	Connector
+
+	// AllKinds is the number of all kinds.
+	AllKinds
 )
 
 func (k Kind) String() string {
 	return [...]string{
 		Disk: "disk", DiskRead: "disk_read", Commit: "commit", Housekeeper: "housekeeper", Listener: "listener",
 		Secret: "secret", Source: "source", Drain: "drain", DLQWorker: "dlq_worker",
+		Store: "store", StoreRead: "store_read", Dispatch: "dispatch", Consumer: "consumer",
+		DeadLetterMove: "dead_letter_move", Connector: "connector",
 	}[k]
 }
 
 // Limit returns how long a stage may finish nothing. That of the disk is shorter, so that the cause shows before its
 // effects, and before a service manager's watchdog can act.
 func (k Kind) Limit() time.Duration {
-	if k == Disk || k == DiskRead {
+	switch k {
+	case Disk, DiskRead, Connector:
 		return 10 * time.Second
+	case Dispatch: // it waits for the store, one call of which may sync several times
+		return 30 * time.Second
+	case Consumer, DeadLetterMove: // as long as possible, if the stall is to show within a minute
+		return 56 * time.Second
 	}
 	return 20 * time.Second
 }
@@ -53,6 +73,8 @@ func (k Kind) Stops(other Kind) bool {
 		return other == Housekeeper || other == Drain || other == DLQWorker
 	case Commit:
 		return other == Source || other == Housekeeper // the housekeeper syncs too
+	case Store, StoreRead, Dispatch:
+		return other > k && other >= Dispatch
 	}
 	return false
 }

@@ -16,7 +16,9 @@ var errNotStored = errors.New("the store no longer has the message")
 
 // readBacklog calls Backlog.Read, and records the outcome. The caller does not hold mu.
 func (s *queueServer) readBacklog(after Seq) ([]Stored, error) {
+	s.stages.reads.Begin()
 	read, err := s.q.backlog.Read(after) // the field never changes
+	s.stages.reads.End()
 	s.update(func(q *Queue) {
 		q.recount()
 		s.logLossLocked()

@@ -167,14 +167,18 @@ type QueueStats struct {
 	Totals
 	// Admitting is the number of admissions in progress; see Options.MaxAdmitting.
 	Admitting int
-	// StoreError is the error of the last append to the store or of the last read from it, or nil.
+	// StoreError is the error of the last append to the store or of the last read from it, or nil. It also
+	// reports a call to the store that has not returned for 20 seconds.
 	StoreError error
+	// DeliveryStall says why messages wait although the store works, as when a consumer has stopped. It is
+	// empty while all is well, and for a queue that has no consumer on purpose.
+	DeliveryStall string
 	// DeadLetter is QueueOptions.DeadLetter.
 	DeadLetter string
 	// Delayed is the number of messages that wait for Config.RetryDelay.
 	Delayed int
-	// OldestAge is how long the oldest message has been in the queue, in whole seconds. If its store keeps
-	// no times, it counts from the broker's start.
+	// OldestAge is how long the oldest message has been in the queue, in whole seconds, even if it is still
+	// being stored. If its store keeps no times, it counts from the broker's start.
 	OldestAge time.Duration
 }
 
@@ -204,16 +208,17 @@ func (b *Broker) Stats(path string) (QueueStats, bool) {
 	if s == nil {
 		return QueueStats{}, false
 	}
+	hung, deliveryStall := s.stalls()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.q.Stats()
 	st.Bytes += s.reading
-	err := cmp.Or(s.storeErr, s.readErr)
+	err := cmp.Or(hung, s.storeErr, s.readErr)
 	stats := QueueStats{
 		Stats: st, Totals: s.totals, Admitting: len(s.admitting), StoreError: err, Delayed: s.q.count[delayed],
-		DeadLetter: s.deadLetterPath,
+		DeadLetter: s.deadLetterPath, DeliveryStall: deliveryStall,
 	}
-	if st.Messages > s.q.count[pending] {
+	if st.Messages > 0 {
 		arrived := cmp.Or(s.q.oldestArrival(), s.started.Unix())
 		stats.OldestAge = time.Duration(max(0, time.Now().Unix()-arrived)) * time.Second
 	}

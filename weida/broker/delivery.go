@@ -36,6 +36,13 @@ type consumer struct {
 
 func (c *consumer) silent() bool { return c.linkSilent || c.relaySilent }
 
+// wasCutOffLocked reports whether a consumer that is gone has timed out, or has crashed at work.
+func (c *consumer) wasCutOffLocked() bool {
+	closesClearly := c.group != 0 // see weida.Consumer.Abandoned
+	hasCrashed := closesClearly && c.link.Interrupted() && !c.link.Abandoned()
+	return c.link.TimedOut() || hasCrashed && len(c.watched) > 0
+}
+
 // sent is a transfer that has been opened.
 type sent struct {
 	Delivery // the first of all
@@ -83,10 +90,12 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 		case weida.Granted:
 			s.grantLocked(key, e.Limit)
 		case weida.Unsubscribed:
+			s.stages.consumers.lostLast = false
 			s.releaseLocked(c, func(k Key) bool { return k == key })
 			q.Unsubscribe(key)
 			c.unwatchLocked(e.Filter)
 		case weida.ConsumerGone:
+			s.stages.consumers.lostLast = c.wasCutOffLocked()
 			s.releaseLocked(c, func(k Key) bool { return k.Consumer == c.id })
 			q.Close(c.id)
 			c.cancel()

@@ -54,6 +54,8 @@ func (s *queueServer) roomFor(meta *weida.IncomingMeta, bodyBytes int) (room upl
 
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
+	s.stages.writes.Begin()
+	defer s.stages.writes.End()
 	store, bounded := s.store.(boundedStore)
 	if !bounded {
 		return room, nil

@@ -533,7 +533,8 @@ func (q *Queue) Stats() Stats {
 
 // oldestArrival returns when the oldest message arrived, as Summary.Oldest does.
 func (q *Queue) oldestArrival() int64 {
-	if q.backlog != nil {
+	hasStored := q.Stats().Messages > q.count[pending]
+	if q.backlog != nil && hasStored {
 		return q.backlog.Summary().Oldest
 	}
 	for _, e := range q.all {

@@ -41,6 +41,7 @@ type queueServer struct {
 	started        time.Time
 	retryTimer     *time.Timer   // fires at retryAt
 	recalled       chan struct{} // closed by handOver, under mu
+	stages         queueStages
 
 	mu             sync.Mutex
 	q              *Queue
@@ -146,6 +147,7 @@ func (s *queueServer) serve(ctx context.Context) error {
 	context.AfterFunc(ctx, func() { time.AfterFunc(replyGrace, stop) })
 	s.work.Go(func() { s.storeLoop(ctx) })
 	s.work.Go(func() { s.retryLoop(ctx) })
+	s.work.Go(func() { s.watchStages(ctx) })
 	if timeout := s.q.config.SettleTimeout; timeout > 0 {
 		s.work.Go(func() { s.watchTimeouts(ctx, timeout) })
 	}
@@ -241,12 +243,16 @@ func (s *queueServer) step() bool {
 		s.mu.Unlock()
 		return false
 	}
+	s.stages.steps.Begin()
+	defer s.stages.steps.End()
 	ops := s.q.Step()
 	s.mu.Unlock()
 	var errs []error
 	if len(ops) > 0 {
 		s.storeMu.Lock()
+		s.stages.writes.Begin()
 		errs = s.store.Append(ops)
+		s.stages.writes.End()
 		s.storeMu.Unlock()
 	}
 	s.mu.Lock()

@@ -38,6 +38,7 @@ type subscription struct {
 	hasReturned bool   // one of its deliveries has failed
 	prefetches  bool   // it has had credit for more than one message at a time
 	awaited     uint64 // the entry.number of a delivery whose report a grant has overtaken
+	reports     uint64 // how many transfers it has settled or returned
 	progress
 }
 

@@ -52,6 +52,7 @@ func (q *Queue) heard(key Key) {
 		return
 	}
 	s := q.subs[i]
+	s.reports++
 	s.reported = true
 	if s.standing != working {
 		s.progress = progress{}

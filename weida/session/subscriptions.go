@@ -117,6 +117,12 @@ func (c *Consumer) Interrupted() bool {
 	return !leftIdle && !sentAway && !stopping && !c.conn.stalled()
 }
 
+// TimedOut reports whether the link has ended because the consumer had stopped responding.
+func (c *Consumer) TimedOut() bool {
+	e, ok := errors.AsType[*transport.CloseError](c.conn.Link.Err())
+	return ok && e.Cause == transport.CauseIdleTimeout || c.conn.stalled()
+}
+
 // Abandoned reports whether the consumer has closed the link and said that it was working on a delivery. That
 // delivery has arrived, even if the close overtook its receipt (docs/weida/protocol.md, "Attempts").
 func (c *Consumer) Abandoned() bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -13,12 +14,36 @@ const maxQueuedLines = 4096
 // Logger returns a logger whose callers wait only briefly for log. Lines that take longer are queued, and keep their
 // order. None is dropped: callers wait once the queue is full. flush waits for the lines so far.
 func Logger(log *slog.Logger) (queued *slog.Logger, flush func()) {
+	q := newLineQueue()
+	return slog.New(handler{log.Handler(), q}), func() { <-q.allWritten() }
+}
+
+// flushWait is how long the flush of a LossyLogger waits.
+const flushWait = time.Second
+
+// LossyLogger is like Logger, for a program whose peers can cause any number of lines. Once the queue is full, it drops
+// lines, and later logs how many. flush gives up after a second.
+func LossyLogger(log *slog.Logger) (queued *slog.Logger, flush func()) {
+	q := newLineQueue()
+	q.reportDrops = func(n uint64) { log.Warn("the log output was blocked, so lines were dropped", "lines", n) }
+	return slog.New(handler{log.Handler(), q}), func() {
+		select {
+		case <-q.allWritten():
+		case <-time.After(flushWait):
+		}
+	}
+}
+
+func newLineQueue() *lineQueue {
 	q := &lineQueue{room: make(chan struct{}, maxQueuedLines), last: make(chan struct{})}
 	close(q.last)
-	return slog.New(handler{log.Handler(), q}), q.flush
+	return q
 }
 
 type lineQueue struct {
+	reportDrops func(n uint64) // nil if no line may be dropped
+	dropped     atomic.Uint64
+
 	room chan struct{} // has an element for each line
 
 	mu       sync.Mutex
@@ -28,7 +53,10 @@ type lineQueue struct {
 
 // add runs write after the earlier ones.
 func (q *lineQueue) add(write func()) {
-	q.room <- struct{}{}
+	if !q.takeRoom() {
+		q.dropped.Add(1)
+		return
+	}
 	written := make(chan struct{})
 	q.mu.Lock()
 	previous := q.last
@@ -44,6 +72,9 @@ func (q *lineQueue) add(write func()) {
 	go func() {
 		<-previous
 		write()
+		if n := q.dropped.Swap(0); n > 0 {
+			q.reportDrops(n)
+		}
 		<-q.room
 		close(written)
 	}()
@@ -53,11 +84,24 @@ func (q *lineQueue) add(write func()) {
 	}
 }
 
-func (q *lineQueue) flush() {
+func (q *lineQueue) takeRoom() bool {
+	if q.reportDrops == nil {
+		q.room <- struct{}{}
+		return true
+	}
+	select {
+	case q.room <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+// allWritten is closed once the lines so far are written.
+func (q *lineQueue) allWritten() <-chan struct{} {
 	q.mu.Lock()
-	last := q.last
-	q.mu.Unlock()
-	<-last
+	defer q.mu.Unlock()
+	return q.last
 }
 
 type handler struct {

@@ -2,6 +2,7 @@ package nonblock
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"log/slog"
@@ -78,6 +79,38 @@ func TestAReadThatIsAlwaysSlowBecomesCurrent(t *testing.T) {
 				t.Errorf("read %d is current: %t", i, isCurrent)
 			}
 			time.Sleep(c.takes)
+		}
+	})
+}
+
+// gatedWriter blocks until its gate is closed.
+type gatedWriter struct {
+	io.Writer
+	gate chan struct{}
+}
+
+func (w gatedWriter) Write(line []byte) (int, error) {
+	<-w.gate
+	return w.Writer.Write(line)
+}
+
+func TestALossyLoggerNeverWaitsLongAndCountsWhatItDrops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var text bytes.Buffer
+		out := gatedWriter{&text, make(chan struct{})}
+		log, flush := LossyLogger(slog.New(slog.NewTextHandler(out, nil)))
+		began := time.Now()
+		for range maxQueuedLines + 7 {
+			log.Info("line")
+		}
+		flush()
+		if took := time.Since(began); took != logWait+flushWait {
+			t.Errorf("the caller has waited for %v", took)
+		}
+		close(out.gate)
+		flush()
+		if strings.Count(text.String(), "msg=line") != maxQueuedLines || strings.Count(text.String(), "lines=7\n") != 1 {
+			t.Errorf("got %.500s", text.String())
 		}
 	})
 }

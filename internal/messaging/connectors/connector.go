@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/messaging/foreign"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/connector"
 )
@@ -51,7 +52,7 @@ type Connector struct {
 
 	warned atomic.Int64 // when the last warning was logged, in Unix nanoseconds
 
-	progress progress
+	inFlight stages.Counter // messages that the other side has yet to confirm
 
 	mu      sync.Mutex
 	started bool
@@ -74,6 +75,10 @@ func (c *Connector) State() error {
 func (c *Connector) setState(problem error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.setStateLocked(problem)
+}
+
+func (c *Connector) setStateLocked(problem error) {
 	if c.started && fmt.Sprint(problem) == fmt.Sprint(c.problem) {
 		return
 	}
@@ -98,6 +103,9 @@ func (c *Connector) warn(what string, err error) {
 
 // Run keeps the connector connected until ctx is canceled.
 func (c *Connector) Run(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { c.watchProgress(ctx) })
 	for {
 		err := c.session(ctx)
 		if ctx.Err() != nil {

@@ -4,66 +4,54 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/weida/connector"
 )
 
-// stallTimeout is how long messages may be in flight without any answer before the connector is degraded.
-const stallTimeout = 10 * time.Second
+var (
+	errStalled = fmt.Errorf("the destination has confirmed no message for %v: check that it is running, "+
+		"and has no disk or memory alarm", stages.Connector.Limit())
+	errQueueStalled = fmt.Errorf("the queue has confirmed no message for %v: see weida queue list",
+		stages.Connector.Limit())
+)
 
-var errStalled = fmt.Errorf("the destination has confirmed no message for %v: check that it is running, "+
-	"and has no disk or memory alarm", stallTimeout)
-
-// progress tracks the outgoing messages that have no answer yet.
-type progress struct {
-	mu       sync.Mutex
-	inFlight int
-	timer    *time.Timer // runs while inFlight is not 0
-}
-
-// watched returns a send that keeps the state in step with its progress. A stalled send is not abandoned: the
-// server may still confirm it, and sending it again would add a duplicate.
+// watched returns a send whose calls count as the connector's work. A stalled send is not abandoned: the
+// other side may still confirm it, and sending it again would add a duplicate.
 func (c *Connector) watched(send handler) handler {
-	p := &c.progress
 	return func(ctx context.Context, m *connector.Message) error {
-		p.mu.Lock()
-		p.inFlight++
-		if p.inFlight == 1 {
-			c.restartStallTimerLocked()
-		}
-		p.mu.Unlock()
-
-		err := send(ctx, m)
-
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.inFlight--
-		c.restartStallTimerLocked()
-		if err == nil && errors.Is(c.State(), errStalled) {
-			c.setState(nil)
-		}
-		return err
+		c.inFlight.Begin()
+		defer c.inFlight.End()
+		return send(ctx, m)
 	}
 }
 
-func (c *Connector) restartStallTimerLocked() {
-	p := &c.progress
-	if p.timer != nil {
-		p.timer.Stop()
-		p.timer = nil
+// watchProgress keeps the state in step with the messages in flight, until ctx is canceled.
+func (c *Connector) watchProgress(ctx context.Context) {
+	problem := errStalled
+	if c.Spec.From != "" {
+		problem = errQueueStalled
 	}
-	if p.inFlight == 0 {
-		return
-	}
-	var timer *time.Timer
-	timer = time.AfterFunc(stallTimeout, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.timer == timer { // otherwise an answer arrived just in time
-			c.setState(errStalled)
+	var watch stages.Watch
+	watch.Add(stages.ID{Kind: stages.Connector, Name: c.Spec.Name}, c.inFlight.Work)
+	for beat.Sleep(ctx, beat.Delay(0)) {
+		for _, stall := range watch.Look(time.Now()) {
+			if stall.Lasts() {
+				c.setState(problem)
+			} else {
+				c.endProblem(problem)
+			}
 		}
-	})
-	p.timer = timer
+	}
+}
+
+// endProblem makes the connector ready, unless it has another problem by now.
+func (c *Connector) endProblem(problem error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if errors.Is(c.problem, problem) {
+		c.setStateLocked(nil)
+	}
 }

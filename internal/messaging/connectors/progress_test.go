@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/weida/connector"
 )
 
@@ -29,12 +31,14 @@ func TestTheStateFollowsProgress(t *testing.T) {
 		for range 3 {
 			go func() { _ = send(t.Context(), nil) }()
 		}
-		after(stallTimeout-1, nil)
+		go c.watchProgress(t.Context())
+		limit := stages.Connector.Limit()
+		after(limit-1, nil)
 		confirms <- nil
-		after(stallTimeout-1, nil) // slow, but making progress
-		after(1, errStalled)
+		after(limit-1, nil) // slow, but making progress
+		after(beat.Interval, errStalled)
 		confirms <- nil
-		after(0, nil)
+		after(beat.Interval, nil)
 		confirms <- nil
 		after(time.Hour, nil) // idle
 	})

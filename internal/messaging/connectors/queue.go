@@ -48,7 +48,12 @@ func (c *Connector) store(ctx context.Context, to *weida.Requester, m *connector
 	} else if m.ID != [32]byte{} {
 		meta.Extensions = []weida.Extension{{Key: broker.RecordIDExtension, Value: string(m.ID[:])}}
 	}
-	reply, err := to.Request(ctx, meta, m.Body)
+	request := func() (*weida.IncomingTransfer, error) {
+		c.inFlight.Begin()
+		defer c.inFlight.End()
+		return to.Request(ctx, meta, m.Body)
+	}
+	reply, err := request()
 	degraded := false
 	for delay := firstRejectedDelay; errors.Is(err, weida.ErrRejected); delay = min(2*delay, maxRejectedDelay) {
 		if delay == maxRejectedDelay { // shorter waits are ordinary backpressure
@@ -58,7 +63,7 @@ func (c *Connector) store(ctx context.Context, to *weida.Requester, m *connector
 		if !beat.Sleep(ctx, delay) {
 			return ctx.Err()
 		}
-		reply, err = to.Request(ctx, meta, m.Body)
+		reply, err = request()
 	}
 	if err == nil {
 		_, err = reply.Collect(0)

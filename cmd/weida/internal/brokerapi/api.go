@@ -43,6 +43,8 @@ type Queue struct {
 	Requeued      uint64 `json:"requeued"`
 	DeadLettered  uint64 `json:"dead_lettered"`
 	StoreError    string `json:"store_error,omitempty"`
+	// DeliveryStall says why messages wait although the store works.
+	DeliveryStall string `json:"delivery_stall,omitempty"`
 	// Delayed counts the messages that wait for their retry delay.
 	Delayed int `json:"delayed,omitempty"`
 	// OldestAgeSeconds is how long the oldest message has been in the queue.
@@ -63,7 +65,7 @@ type Queue struct {
 // Queues is the response of /api/v1/queues.
 type Queues struct {
 	Queues []Queue `json:"queues"`
-	// Warnings are the problems of a cluster that do not belong to one queue.
+	// Warnings are the problems of a cluster or a connector that do not belong to one queue.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

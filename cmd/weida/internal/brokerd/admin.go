@@ -3,6 +3,7 @@ package brokerd
 import (
 	"context"
 	"embed"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
@@ -66,19 +67,28 @@ func (a *admin) routes(local bool) http.Handler {
 	return mux
 }
 
-// readyz succeeds if the broker is serving and no queue's store is failing.
+// readyz succeeds if the broker is serving and no queue's store is failing or hung. A consumer or a connector that has
+// stopped only adds a warning, because that is when producers need the queue most.
 func (a *admin) readyz(w http.ResponseWriter, _ *http.Request) {
 	if !a.ready.Load() {
 		httpadmin.Text(w, http.StatusServiceUnavailable, "starting or stopping\n")
 		return
 	}
-	for _, q := range a.queues().Queues {
+	all := a.queues()
+	text := "ready\n"
+	for _, q := range all.Queues {
+		if q.DeliveryStall != "" {
+			text += "warning: " + q.Path + ": " + q.DeliveryStall + "\n"
+		}
 		if q.StoreError != "" {
 			httpadmin.Text(w, http.StatusServiceUnavailable, q.Path+": "+q.StoreError+"\n")
 			return
 		}
 	}
-	httpadmin.Text(w, http.StatusOK, "ready\n")
+	for _, warning := range all.Warnings {
+		text += "warning: " + warning + "\n"
+	}
+	httpadmin.Text(w, http.StatusOK, text)
 }
 
 func (a *admin) queues() brokerapi.Queues {
@@ -94,11 +104,18 @@ func (a *admin) queues() brokerapi.Queues {
 			Admitted:  st.Admitted, AdmittedBytes: st.AdmittedBytes, Repeats: st.Repeats, Refused: st.Refused,
 			Delivered: st.Delivered, Settled: st.Settled, Requeued: st.Requeued, DeadLettered: st.DeadLettered,
 			Delayed: st.Delayed, OldestAgeSeconds: int64(st.OldestAge.Seconds()), DeadLetter: st.DeadLetter,
+			DeliveryStall: st.DeliveryStall,
 		}
 		if st.StoreError != nil {
 			q.StoreError = st.StoreError.Error()
 		}
 		all.Queues = append(all.Queues, q)
+	}
+	for _, c := range a.connectors {
+		// The reason may name a server or a user, so only the admin socket gives it.
+		if err := c.State(); err != nil && !errors.Is(err, connectors.ErrStarting) {
+			all.Warnings = append(all.Warnings, "connector "+c.Spec.Name+" is degraded: see weida connector list")
+		}
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/internal/service"
+	"github.com/weir-agent/weir/internal/base/nonblock"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/system/filesystem"
 )
@@ -54,7 +55,9 @@ func newRun() *cobra.Command {
 		}
 		level := new(slog.LevelVar)
 		service.SetLevel(level, c.Log.Level)
-		log := service.NewLogger(cmd.ErrOrStderr(), c.Log.Format, level)
+		// Some lines are logged under the lock of a queue, so no line may wait for its reader.
+		log, flushLog := nonblock.LossyLogger(service.NewLogger(cmd.ErrOrStderr(), c.Log.Format, level))
+		defer flushLog()
 		service.LogWarnings(log, c.warnings)
 		ctx, stop := command.UntilSignal(cmd.Context())
 		defer stop()

@@ -50,12 +50,19 @@ func queueMetrics() []metric {
 		gauge("bytes", "Bytes that count against max_bytes.",
 			func(s *broker.QueueStats) float64 { return float64(s.Bytes) }),
 		gauge("consumers", "Subscriptions.", func(s *broker.QueueStats) float64 { return float64(s.Consumers) }),
-		gauge("store_failing", "1 while writes to the store are failing.", func(s *broker.QueueStats) float64 {
+		gauge("store_failing", "1 while the store fails or hangs.", func(s *broker.QueueStats) float64 {
 			if s.StoreError != nil {
 				return 1
 			}
 			return 0
 		}),
+		gauge("delivery_stalled", "1 while a consumer has stopped, or dead letters cannot move.",
+			func(s *broker.QueueStats) float64 {
+				if s.DeliveryStall != "" {
+					return 1
+				}
+				return 0
+			}),
 		counter("admitted_messages", "Messages that were confirmed and stored.",
 			func(s *broker.QueueStats) float64 { return float64(s.Admitted) }),
 		counter("admitted_bytes", "Payload bytes of admitted messages.",

@@ -82,10 +82,7 @@ func newQueueList() *cobra.Command {
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "QUEUE\tMESSAGES\tUNSETTLED\tDEAD\tBYTES\tCONSUMERS\tADMITTED\tSETTLED\tREFUSED\tSTATE")
 		for _, q := range all.Queues {
-			state := cmp.Or(q.State, "ok")
-			if q.StoreError != "" {
-				state = q.StoreError
-			}
+			state := cmp.Or(q.StoreError, q.DeliveryStall, q.State, "ok")
 			if q.CurrentReplicas < q.Replicas && !q.NoQuorum {
 				state += fmt.Sprintf(" (%d of %d replicas are current)", q.CurrentReplicas, q.Replicas)
 			}

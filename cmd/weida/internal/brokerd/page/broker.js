@@ -38,14 +38,17 @@ async function refresh() {
 	const down = queues.filter(q => q.no_quorum), degraded = queues.filter(q => (q.current_replicas || 0) < q.replicas);
 	if (down.length) setStatus("taken", "bad", `No quorum for ${down.map(q => q.path).join(", ")}.`, warnings);
 	else if (ready.ok && degraded.length) setStatus("taken", "warn", `Replicas of ${degraded.map(q => q.path).join(", ")} are not current.`, warnings);
-	else if (ready.ok && warnings) setStatus("taken", "warn", "Accepting messages, but the cluster needs attention.", warnings);
+	else if (ready.ok && warnings) setStatus("taken", "warn", `Accepting messages, but ${warnings.startsWith("connector ") ? "a connector" : "the cluster"} needs attention.`, warnings);
 	else if (ready.ok) setStatus("taken", "good", "Accepting messages.", "");
 	else setStatus("taken", "bad", "Refusing messages.", why);
 	const waits = q => q.messages - q.unsettled - q.dead;
 	const unconsumed = queues.filter(q => waits(q) > 0 && q.consumers === 0), dead = queues.filter(q => q.dead > 0);
 	const unknown = queues.filter(q => q.unknown);
+	const stalled = queues.find(q => q.delivery_stall), unstored = queues.filter(q => q.store_error && q.messages > 0);
 	const failing = queues.filter(q => q.delayed > 0), old = queues.find(q => q.oldest_age_seconds >= OLD);
 	if (unknown.length) setStatus("processed", "warn", `The state of ${unknown.map(q => q.path).join(", ")} is unknown.`, "No node answers for it.");
+	else if (unstored.length) setStatus("processed", "warn", `Messages in ${unstored.map(q => q.path).join(", ")} may be waiting for the store.`, "");
+	else if (stalled) setStatus("processed", "warn", `Delivery from ${stalled.path} is stalled.`, stalled.delivery_stall);
 	else if (unconsumed.length) setStatus("processed", "warn", `No consumers for ${unconsumed.map(q => q.path).join(", ")}.`, `${count(unconsumed.reduce((n, q) => n + waits(q), 0))} waiting. Are the consumers running and authorized?`);
 	else if (dead.length) setStatus("processed", "warn", `Failed messages in ${dead.map(q => q.path).join(", ")} are waiting for space in the dead-letter queue.`, "");
 	else if (failing.length) setStatus("processed", "warn", `Consumers are returning messages to ${failing.map(q => q.path).join(", ")}.`, `${count(failing.reduce((n, q) => n + q.delayed, 0))} waiting to be tried again.`);
@@ -70,7 +73,9 @@ async function refresh() {
 	for (;;) {
 		try {
 			await refresh();
+			document.body.classList.remove("stale");
 		} catch (err) {
+			document.body.classList.add("stale");
 			setStatus("taken", "bad", "The broker is not responding.", `This data is stale. Is the broker running? (${err.message})`);
 			document.title = "! weida broker";
 		}
