@@ -177,7 +177,9 @@ func (d *Drain) Stats() Stats {
 		InFlight: load.InFlight, Limit: load.Limit, Maximum: load.Maximum, AtLimit: load.AtLimit, Recent: load.Recent,
 		Times: totals.Times, Timeouts: totals.Timeouts, LastTimeout: totals.LastTimeout,
 		WaitUntil: load.WaitUntil, WaitStatus: totals.WaitStatus,
+		AwaitedSince: load.AwaitedSince, RateLimited: load.RateLimited,
 	}
+	st.Requests.LastUpload, st.Requests.UploadRate = d.sender.Uploads()
 	return st
 }
 

@@ -41,6 +41,14 @@ type RequestStats struct {
 	// pauses of single order keys. WaitStatus is the status code of the last such response, or 0.
 	WaitUntil  time.Time
 	WaitStatus int
+	// AwaitedSince is, while requests are in flight, since when none has ended. A wait for a rate limit does not count.
+	AwaitedSince time.Time
+	// RateLimited is set while the rate limits of the options decide the throughput.
+	RateLimited bool
+	// LastUpload is when a request that takes seconds to send last made progress. It is zero if there has been none,
+	// or if such requests keep failing. UploadRate is their recent rate in bytes per second, or 0.
+	LastUpload time.Time
+	UploadRate float64
 }
 
 // ShardStats is a snapshot of one shard. The number of records read since the start equals

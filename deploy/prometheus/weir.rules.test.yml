@@ -28,6 +28,18 @@ tests:
         eval_time: 7m
         exp_samples:
           - {labels: '{alertname="WeirUnreachable", severity="critical"}', value: 1}
+  - name: a reload hangs, and an erasure only takes a while
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{condition="reload_slow"}'
+        values: "1x20"
+      - series: 'weir_condition{condition="erasure_slow"}'
+        values: "0x10 1x10"
+    promql_expr_test:
+      - expr: count by (alertname, condition) (ALERTS{alertstate="firing"})
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="WeirCommandSlow", condition="reload_slow"}', value: 1}
   - name: expired records, although the backlog is empty
     interval: 1m
     input_series:

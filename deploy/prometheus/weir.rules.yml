@@ -309,6 +309,15 @@ groups:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-configuration-change-is-not-applied
           summary: "weir on {{ $labels.instance }} is not running with its latest configuration"
           description: "A reload failed, or a setting needs a restart. Run weir status."
+      - alert: WeirCommandSlow
+        expr: weir:condition{condition=~"reload_slow|erasure_slow"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
+          summary: "a command on {{ $labels.instance }} has not ended: {{ $labels.condition }}"
+          description: "Delivery may wait for it. Run weir status."
       - alert: WeirStorageFault
         expr: max without (condition) (weir:condition{condition=~"read_failing|unreadable|log_fault"}) > 0
         for: 5m

@@ -41,10 +41,13 @@ func (e *Engine) logStalls(ctx context.Context) {
 	for beat.Sleep(ctx, beat.Delay(0)) {
 		for _, s := range e.Watch.Look(time.Now()) {
 			attrs := e.describe(s)
-			if s.Lasts() {
-				e.opts.Unlimited.Error("a stage is stalled: work waits, and none finishes", attrs...)
-			} else {
+			switch {
+			case !s.Lasts():
 				e.opts.Unlimited.Info("a stall has ended", attrs...)
+			case s.Kind == stages.Reload || s.Kind == stages.Erasure:
+				e.opts.Unlimited.Warn("a command is slow, and delivery may wait for it", attrs...)
+			default:
+				e.opts.Unlimited.Error("a stage is stalled: work waits, and none finishes", attrs...)
 			}
 		}
 	}
@@ -59,6 +62,8 @@ func (e *Engine) describe(s stages.Stall) []any {
 		return append(attrs, "source", s.Name, "path", s.Subject)
 	case stages.Listener, stages.Secret:
 		return append(attrs, "source", s.Name, "subject", s.Subject)
+	case stages.Reload, stages.Erasure:
+		return attrs
 	case stages.Drain:
 		return append(attrs, "sink", s.Name, "shard", s.Shard)
 	case stages.DLQWorker:

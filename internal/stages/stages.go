@@ -21,6 +21,8 @@ const (
 	Listener                // of a source, or of the admin server if it has no name
 	Secret                  // reads of the secret files of a source, or of the sinks if it has no name
 	Source
+	Reload
+	Erasure   // its rewrite of a DLQ
 	Drain     // of a sink, for one shard
 	DLQWorker // of a sink
 
@@ -44,7 +46,8 @@ const (
 func (k Kind) String() string {
 	return [...]string{
 		Disk: "disk", DiskRead: "disk_read", Commit: "commit", Housekeeper: "housekeeper", Listener: "listener",
-		Secret: "secret", Source: "source", Drain: "drain", DLQWorker: "dlq_worker",
+		Secret: "secret", Source: "source", Reload: "reload", Erasure: "erasure",
+		Drain: "drain", DLQWorker: "dlq_worker",
 		Store: "store", StoreRead: "store_read", Dispatch: "dispatch", Consumer: "consumer",
 		DeadLetterMove: "dead_letter_move", Connector: "connector",
 	}[k]
@@ -56,6 +59,8 @@ func (k Kind) Limit() time.Duration {
 	switch k {
 	case Disk, DiskRead, Connector:
 		return 10 * time.Second
+	case Reload, Erasure: // before the drains that wait for them
+		return 16 * time.Second
 	case Dispatch: // it waits for the store, one call of which may sync several times
 		return 30 * time.Second
 	case Consumer, DeadLetterMove: // as long as possible, if the stall is to show within a minute
@@ -73,6 +78,8 @@ func (k Kind) Stops(other Kind) bool {
 		return other == Housekeeper || other == Drain || other == DLQWorker
 	case Commit:
 		return other == Source || other == Housekeeper // the housekeeper syncs too
+	case Reload, Erasure:
+		return other == Drain || other == DLQWorker
 	case Store, StoreRead, Dispatch:
 		return other > k && other >= Dispatch
 	}

@@ -47,6 +47,7 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	defer cancel(nil)
 	a := &attempt{sink: s, batch: b, ctx: ctx, out: make([]sinks.Outcome, len(b.Records))}
 	a.timer = flow.NewWatch(b.Progress, s.set.Timeout, a.poll, func() { cancel(errNoProgress) })
+	a.timer.OnSlowUpload(flow.MeterOf(b.Monitor).Uploading)
 	a.timer.Start(time.Now())
 	defer a.timer.Stop()
 	for i := range b.Records {
@@ -76,7 +77,9 @@ func (a *attempt) write(t *weida.OutgoingTransfer, body []byte) (err error) {
 		chunk := rest[:min(len(rest), size)]
 		rest = rest[len(chunk):]
 		a.writing.Store(true)
-		_, err = t.Write(chunk)
+		var n int
+		n, err = t.Write(chunk)
+		a.sink.written.Add(int64(n))
 		a.writing.Store(false)
 		a.wrote.Store(true)
 		if time.Since(began) >= quickChunk {
@@ -92,7 +95,10 @@ func (a *attempt) write(t *weida.OutgoingTransfer, body []byte) (err error) {
 }
 
 // poll is the function of the flow.Watch.
-func (a *attempt) poll() (moved, sent bool) { return a.wrote.Swap(false), !a.writing.Load() }
+func (a *attempt) poll() (moved, sent bool) {
+	flow.MeterOf(a.batch.Monitor).Sent(a.sink, a.sink.written.Load())
+	return a.wrote.Swap(false), !a.writing.Load()
+}
 
 // fillUnsent sets the outcomes of the records that were skipped after a failure stopped the attempt.
 func (a *attempt) fillUnsent() {

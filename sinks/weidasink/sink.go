@@ -50,6 +50,7 @@ type Sink struct {
 	set       settings
 	rt        *weida.Runtime
 	requester *weida.Requester
+	written   atomic.Int64        // bytes of all requests
 	key       string              // the sink's key fingerprint; empty if anonymous
 	slots     *semaphore.Weighted // for single records in flight
 	// batchSlots is for the records of batches, if MaxInFlight is set. A call takes them before it learns that

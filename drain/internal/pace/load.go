@@ -11,11 +11,15 @@ type Load struct {
 	AtLimit                  bool
 	Recent                   time.Duration
 	WaitUntil                time.Time
+	AwaitedSince             time.Time
+	RateLimited              bool
 }
 
 // Load describes the calls of a sink with that many shards.
 func (p *Pace) Load(shards int, now time.Time) Load {
 	l := Load{InFlight: p.inFlight - len(p.timedOut), Recent: p.usual}
+	l.AwaitedSince = p.awaitedSince
+	l.RateLimited = p.isRateLimited(now)
 	l.Maximum = min(cmp.Or(p.limits.Requests, mostConcurrency), max(shards, 1)*p.limits.RequestsPerShard)
 	l.Limit = min(p.concurrency.limit(), l.Maximum)
 	// With a fast endpoint, a snapshot often falls between an answer and the next call.

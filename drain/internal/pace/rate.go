@@ -40,6 +40,28 @@ func nextStart(due time.Time, gap time.Duration, now time.Time) time.Time {
 // ReserveRequest counts an additional request of a call in flight, and returns when that request may start.
 func (p *Pace) ReserveRequest(now time.Time) time.Time {
 	at := p.rateOpensAt
-	p.rateOpensAt = nextStart(at, p.limits.Rates.cost(Size{}), now)
+	p.chargeRate(Size{}, now)
+	p.awaitedSince = latest(p.awaitedSince, at)
 	return at
 }
+
+// rateMemory is for how long the rate limits count as the bottleneck after they have stopped being it.
+const rateMemory = 2 * time.Second
+
+// chargeRate makes a request pay. rateUse grows by the time in which the limits hold requests back, and shrinks by the
+// time in which they would allow one. So it stays above zero if they are what spaces the requests.
+func (p *Pace) chargeRate(size Size, now time.Time) {
+	cost := p.limits.Rates.cost(size)
+	p.rateUse = min(max(p.rateUse-p.rateUnused(now), -rateMemory)+cost, rateMemory)
+	p.rateOpensAt = nextStart(p.rateOpensAt, cost, now)
+}
+
+func (p *Pace) rateUnused(now time.Time) time.Duration {
+	if p.rateOpensAt.IsZero() {
+		return 0
+	}
+	return max(now.Sub(p.rateOpensAt), 0)
+}
+
+// isRateLimited reports whether the rate limits, and not the endpoint or the input, decide the throughput.
+func (p *Pace) isRateLimited(now time.Time) bool { return p.rateUse > p.rateUnused(now) }

@@ -104,6 +104,7 @@ func (l *Loop) end(c *call, out []sinks.Outcome, now time.Time) {
 	v.RetryAfter = min(v.RetryAfter, l.sender.RetryAfterMax)
 	l.worker.Reporter.CallEnded(v)
 	l.sender.requests.add(v, l.sender.Router)
+	l.sender.uploads.ended(v)
 
 	a := pace.Answer{Accepted: l.sender.Router.Requests(v.Delivered), Failure: c.finish(v), Refusal: v.Refusal()}
 	if a.Failure != pace.None {

@@ -16,8 +16,8 @@ import (
 // so this bounds what a kill repeats if the endpoint suddenly slows down.
 const serialTime = 250 * time.Millisecond
 
-// call is a call to Sink.Deliver. Its exported methods implement sinks.Monitor and httpclient.Gate, and run on the
-// sink's goroutines.
+// call is a call to Sink.Deliver. Its exported methods implement sinks.Monitor, httpclient.Gate and flow.Meter,
+// and run on the sink's goroutines.
 type call struct {
 	permit    *pace.Permit
 	sender    *Sender
@@ -35,6 +35,12 @@ type call struct {
 
 // Progress puts off the call's deadline.
 func (c *call) Progress() { c.moved.Store(int64(time.Since(c.permit.Started))) }
+
+// Sent notes how many bytes a link has carried in all.
+func (c *call) Sent(link any, total int64) { c.sender.uploads.sent(link, total, time.Now()) }
+
+// Uploading notes that a slow upload is making progress.
+func (c *call) Uploading() { c.sender.uploads.uploading(time.Now()) }
 
 // Stopping reports whether the call should start no further request.
 func (c *call) Stopping() bool {

@@ -36,6 +36,7 @@ type Sender struct {
 	sink     sinks.Sink
 	paused   atomic.Bool
 	requests *requestMeter
+	uploads  uploadMeter
 }
 
 // New returns a Sender that is not paused.
@@ -56,6 +57,11 @@ func (s *Sender) Paused() bool { return s.paused.Load() }
 
 // RequestTotals describes the requests that have ended.
 func (s *Sender) RequestTotals() RequestTotals { return s.requests.totals() }
+
+// Uploads returns the fields LastUpload and UploadRate of drain.RequestStats.
+func (s *Sender) Uploads() (last time.Time, bytesPerSecond float64) {
+	return s.uploads.state(time.Now())
+}
 
 // CallSize returns the limit for the next call of a stream.
 func (s *Sender) CallSize(of route.Stream) pace.Size { return s.Pacer.callSize(s.Router, of) }

@@ -23,24 +23,32 @@ type Watch struct {
 	poll     func() (moved, sent bool)
 	expired  func()
 
-	mu       sync.Mutex
-	timer    *time.Timer
-	started  time.Time
-	moved    time.Time // the last poll that saw progress
-	deadline time.Time // if not zero, it replaces the limit
-	running  bool
+	mu        sync.Mutex
+	uploading func() // see OnSlowUpload
+	timer     *time.Timer
+	started   time.Time
+	moved     time.Time // the last poll that saw progress
+	deadline  time.Time // if not zero, it replaces the limit
+	running   bool
 }
 
 // NewWatch returns a stopped Watch that calls expired after limit without progress, and progress
 // while there is some. poll reports whether bytes have moved since it was last called, and whether
 // all are sent.
 func NewWatch(progress func(), limit time.Duration, poll func() (moved, sent bool), expired func()) *Watch {
-	w := &Watch{progress: progress, limit: limit, poll: poll, expired: expired}
+	w := &Watch{progress: progress, limit: limit, poll: poll, expired: expired, uploading: func() {}}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.timer = time.AfterFunc(time.Hour, w.tick)
 	w.timer.Stop()
 	return w
+}
+
+// OnSlowUpload has f called along with progress, once a request has been sending for some seconds.
+func (w *Watch) OnSlowUpload(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.uploading = f
 }
 
 // Start starts the timeout, or starts it anew after an answer.
@@ -87,6 +95,9 @@ func (w *Watch) tick() {
 		}
 		if !from.Before(now) {
 			w.progress()
+			if w.moved.Sub(w.started) >= slowUpload {
+				w.uploading()
+			}
 		}
 		deadline = from.Add(w.limit)
 	}

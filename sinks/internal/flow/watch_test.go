@@ -36,3 +36,22 @@ func TestWatchCountsOnlyTheTimeWithoutProgress(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyARequestThatKeepsSendingIsASlowUpload(t *testing.T) {
+	for moving, want := range map[time.Duration]bool{time.Second: false, 2 * time.Second: false, time.Minute: true} {
+		synctest.Test(t, func(t *testing.T) {
+			started, expired := time.Now(), make(chan struct{})
+			w := NewWatch(func() {}, 30*time.Second, func() (moved, sent bool) {
+				moved = time.Since(started) <= moving
+				return moved, !moved
+			}, func() { close(expired) })
+			got := false
+			w.OnSlowUpload(func() { got = true })
+			w.Start(started)
+			<-expired
+			if got != want {
+				t.Errorf("a request that sends for %v is a slow upload: %t", moving, got)
+			}
+		})
+	}
+}

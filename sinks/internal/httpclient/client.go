@@ -19,6 +19,7 @@ import (
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/internal/explain"
+	"github.com/weir-agent/weir/sinks/internal/flow"
 	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -108,6 +109,7 @@ func (s *Client) Close() {
 type Attempt struct {
 	owner     *Client
 	progress  func()
+	meter     flow.Meter
 	gate      Gate
 	pool      *connPool
 	client    *http.Client
@@ -121,7 +123,7 @@ func (s *Client) Begin(b sinks.Batch) *Attempt {
 	pool, creds, err := s.acquirePool(time.Now())
 	return &Attempt{
 		owner: s, progress: b.Progress, gate: gateOf(b), pool: pool, client: pool.client, creds: creds,
-		secrets: creds.secrets, reloadErr: err,
+		secrets: creds.secrets, reloadErr: err, meter: flow.MeterOf(b.Monitor),
 	}
 }
 

@@ -89,8 +89,10 @@ func (w *Worker) begin(b *Body) {
 // prepare creates the shared context, timer and client.
 func (w *Worker) prepare() {
 	x := &exchange{owner: w.owner, gate: w.gate}
+	x.meter = w.meter
 	ctx, cancel := context.WithCancelCause(w.parent)
 	w.timer = flow.NewWatch(w.progress, w.owner.cfg.Timeout, x.poll, func() { cancel(errTimeout) })
+	w.timer.OnSlowUpload(w.meter.Uploading)
 	w.ctx, w.cancel, w.x = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(info httptrace.GotConnInfo) {
 			x.gotConn(info.Conn)

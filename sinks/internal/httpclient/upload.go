@@ -11,6 +11,8 @@ import (
 // upload follows the bytes of one request, for a flow.Watch. The kernel accepts megabytes at once, so
 // it counts what the peer acknowledges. It is safe for concurrent use.
 type upload struct {
+	meter flow.Meter
+
 	mu   sync.Mutex
 	body *Body
 	conn net.Conn // nil until the request has one
@@ -64,6 +66,7 @@ func (u *upload) poll() (moved, sent bool) {
 		u.read = read
 	}
 	acked := written - queued
+	u.meter.Sent(link, acked)
 	sent = complete && acked >= u.end
 	moved = (!sent || u.pending) && (offset != u.offset || acked > u.acked && (queued > 0 || complete))
 	u.offset, u.acked, u.pending = offset, acked, !sent

@@ -251,6 +251,8 @@ var adviceWithoutSteps = map[string]string{
 	"source_stalled":       "the mount answers, or a restart",
 	"source_unreachable":   "the socket can be bound, an accept succeeds or the mount answers",
 	"admin_unreachable":    "the same",
+	"reload_slow":          "the reload ends",
+	"erasure_slow":         "the erasure ends",
 	"commit_stalled":       "a restart",
 	"housekeeper_stalled":  "a restart",
 	"delivery_stalled":     "a restart",

@@ -41,8 +41,7 @@ func TestAnOperatorSeesRequestsAndTheirTimeouts(t *testing.T) {
 	for range 20 {
 		weirtest.PushText(t, dir, "record")
 	}
-	awaitStatus("Requests time out after 200ms. If the endpoint needs longer, raise sink.http.timeout. " +
-		"If they wait in its queue, lower drain.min_concurrency.")
+	awaitStatus("No request has returned within 200ms (sink.http.timeout). Check whether the endpoint waits")
 
 	configure("1h")
 	if out, err := weirtest.Run(t, dir, "reload"); err != nil {

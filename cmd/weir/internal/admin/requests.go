@@ -12,6 +12,8 @@ type Requests struct {
 	AtLimit bool `json:"at_limit"`
 	// RecentSeconds is the moving average of the duration of the requests that the endpoint has processed.
 	RecentSeconds float64 `json:"recent_seconds"`
+	// UploadBytesPerSecond is the recent rate of requests that take seconds to send, as on a slow link.
+	UploadBytesPerSecond int64 `json:"upload_bytes_per_second,omitempty"`
 	// Timeouts counts the requests that got no response in time, or a 504. LastTimeout is the last of the former.
 	Timeouts    uint64     `json:"timeouts"`
 	LastTimeout *time.Time `json:"last_timeout,omitempty"`

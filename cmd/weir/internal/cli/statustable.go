@@ -55,9 +55,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		seconds(st.Producers.AckP99Seconds), units.Count(acked, "record"))
 	fmt.Fprintf(w, "disk\tlog %s of %s; file system %s free of %s", humanSize(st.UsedBytes), humanSize(st.MaxBytes),
 		humanSize(st.FreeBytes), humanSize(st.DiskBytes))
-	if n := st.LetterFileBytes(); n >= notableLetterFiles {
-		fmt.Fprintf(w, "\n\tdead-letter files %s", humanSize(n))
-	}
+	printLetterFiles(w, &st)
 	fmt.Fprintln(w)
 	printFileSystem(w, st.FileSystem)
 	fmt.Fprintf(w, "replay\t%s\n", describeRetention(st.Retention, now))
@@ -203,6 +201,24 @@ func printShards(out io.Writer, st admin.Status, now time.Time) error {
 	return nil
 }
 
+// printLetterFiles continues the line of the disk with the size of each sink's dead-letter files.
+func printLetterFiles(w io.Writer, st *admin.Status) {
+	if st.LetterFileBytes() < notableLetterFiles {
+		return
+	}
+	printOne := func(owner string, bytes int64) {
+		if bytes > 0 {
+			fmt.Fprintf(w, "\n\tdead-letter files %s of %s", humanSize(bytes), owner)
+		}
+	}
+	for i := range st.Sinks {
+		printOne("sink "+st.Sinks[i].Name, st.Sinks[i].DeadLetters.FileBytes)
+	}
+	for _, s := range st.RemovedSinks {
+		printOne("the removed sink "+s.Name, s.FileBytes)
+	}
+}
+
 // notableLetterFiles is the size from which the dead-letter files get a line of the screen.
 const notableLetterFiles = 1 << 20
 
@@ -213,6 +229,9 @@ func printRequests(w io.Writer, r admin.Requests) {
 	fmt.Fprintf(w, "requests\t%d in flight, limit %d", r.InFlight, r.Limit)
 	if r.RecentSeconds > 0 {
 		fmt.Fprintf(w, "; about %s each", roundRequestTime(seconds(r.RecentSeconds)))
+	}
+	if r.UploadBytesPerSecond > 0 {
+		fmt.Fprintf(w, "; uploading %s/s", humanSize(r.UploadBytesPerSecond))
 	}
 	fmt.Fprintf(w, "; %s\n", units.Count(r.Timeouts, "timeout"))
 }

@@ -91,6 +91,8 @@ var kinds = []kind{
 	{"damage", loss},
 	{"log_fault", 0},
 	{"secret_invalid", 0},
+	{"erasure_slow", 0},
+	{"reload_slow", 0},
 	{"reload_failed", 0},
 	{"restart_pending", 0},
 }
@@ -202,6 +204,7 @@ func Judge(st *admin.Status, facts Facts) {
 	j.storage()
 	j.space()
 	j.configuration()
+	j.operations()
 	slices.SortStableFunc(j.found, func(a, b admin.Condition) int {
 		return cmp.Or(admin.Severity(b.Level)-admin.Severity(a.Level), rank(a)-rank(b))
 	})

@@ -153,6 +153,10 @@ func (s sinkJudge) outage(h health, worst *admin.Drain) {
 		remedy = sentence(wait) + s.timeoutHint() + advice(worst)
 	} else if wait != "" { // the requests in flight were accepted after the refusal
 		remedy = wait + ". The backlog is kept"
+	} else if silence := s.silenceHint(); silence != "" {
+		remedy = silence + ". The backlog is kept"
+	} else if operation := s.operationHint(); operation != "" {
+		remedy = operation
 	}
 	if worst.State == "deadletter_full" && s.st.LowSpace && s.queueHasRoom() {
 		remedy = "A record has failed, and the file system has no room for those that wait for it. Free some space, " +
@@ -227,6 +231,10 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 	if left := s.state.Balance.ClearSeconds; left > 0 {
 		why = "weir is catching up, and needs about " + units.RoundTime(seconds(left)) + " more"
 	}
+	if plain := cmp.Or(s.uploadHint(), s.silenceHint(), s.operationHint()); plain != "" { // no setting would help
+		s.report("behind", admin.Warn, fact, cause+plain)
+		return
+	}
 	why = cmp.Or(s.limitHint(), s.orderHint(), why+s.concurrencyHint())
 	busy, atLimit := s.busyKey(), s.spillLimit()
 	if busy != "" {
@@ -252,7 +260,7 @@ func (s sinkJudge) behind(worst *admin.Drain) {
 
 // limitHint names the rate limits of a sink whose records wait, or returns "".
 func (s sinkJudge) limitHint() string {
-	if len(s.RateLimits) == 0 || s.lag() < hintLag {
+	if len(s.RateLimits) == 0 || s.RateIsSlack || s.lag() < hintLag {
 		return ""
 	}
 	return fmt.Sprintf("Throughput%s is limited by %s. If the endpoint can take more, raise the limit, then run: "+
@@ -277,8 +285,9 @@ func (j *judge) sinks() (all []sinkJudge) {
 }
 
 func (j *judge) slowedBy() (hint string) {
+	hint = j.operationHint()
 	for _, s := range j.sinks() {
-		hint = cmp.Or(hint, s.waitHint(), s.limitHint(), s.orderHint())
+		hint = cmp.Or(hint, s.waitHint(), s.uploadHint(), s.silenceHint(), s.limitHint(), s.orderHint())
 	}
 	return hint
 }

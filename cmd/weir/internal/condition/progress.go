@@ -10,7 +10,7 @@ import (
 //
 //	stage      work waits, and                                                  health   level
 //	any        none has finished for its stages.Kind.Limit, without a reason    stalled  red
-//	delivery   none was accepted for badAfter, although one was due             stalled  red
+//	delivery   none was accepted or uploaded for badAfter, although one was due stalled  red
 //	delivery   none was accepted for failingAfter, and an attempt has failed    failing  yellow
 //	delivery   the oldest record has been due for lateAfter                     late     yellow
 //	any        otherwise                                                        timely   green
@@ -41,6 +41,10 @@ type Progress struct {
 	TryingSince time.Time
 	// FirstFailure is the first failed attempt at the waiting records since the last accepted one, or zero.
 	FirstFailure time.Time
+	// AwaitedSince and LastUpload are those of drain.RequestStats.
+	AwaitedSince, LastUpload time.Time
+	// RateIsSlack is set if the sink's rate limits would allow more than it sends.
+	RateIsSlack bool
 }
 
 func (s sinkJudge) age() time.Duration { return seconds(s.state.OldestAgeSeconds) }
@@ -75,15 +79,17 @@ func (s sinkJudge) health(throttled bool) health {
 	if r := s.state.Requests; r.InFlight > 0 && !s.hasFailed() { // a handler may always take longer
 		patience = max(patience, 2*seconds(r.RecentSeconds))
 	}
-	withoutAcceptance := s.Now.Sub(s.stalledSince()) - s.interruptedSince(s.stalledSince())
+	lastProgress := slices.MaxFunc([]time.Time{s.stalledSince(), s.LastUpload}, time.Time.Compare)
+	withoutProgress := s.Now.Sub(lastProgress) - s.interruptedSince(lastProgress)
 	overdue := s.lag() - s.interruptedSince(s.Now.Add(-s.lag()))
-	pausedByLimit := len(s.RateLimits) > 0 && !s.hasFailed() // a low limit allows pauses of any length
+	// A low limit allows pauses of any length, but explains no request that hangs.
+	pausedByLimit := len(s.RateLimits) > 0 && !s.hasFailed() && s.unanswered() < patience
 	switch {
 	case s.state.Balance.Waiting == 0:
 		return timely
-	case withoutAcceptance >= patience && !pausedByLimit:
+	case withoutProgress >= patience && !pausedByLimit:
 		return stalled
-	case s.hasFailed() && s.Now.Sub(s.lastAccepted()) >= failingAfter:
+	case s.hasFailed() && s.Now.Sub(s.lastAccepted()) >= failingAfter && !s.isUploading():
 		return failing
 	case overdue >= lateAfter:
 		return late

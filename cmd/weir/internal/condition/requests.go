@@ -27,6 +27,16 @@ func (s sinkJudge) timeoutHint() string {
 	if own := s.lastInterruption(); last.After(own.From) && !last.After(own.To) {
 		return ""
 	}
+	if s.isUploading() {
+		return ""
+	}
+	if s.onlyTimesOut() {
+		return fmt.Sprintf("No request has returned within %s (%s). %s. ", units.FormatDuration(s.Timeout),
+			s.TimeoutSetting, checkForWaits)
+	}
+	if s.silenceHint() != "" {
+		return ""
+	}
 	hint := fmt.Sprintf("Requests time out after %s. If the endpoint needs longer, raise %s. ",
 		units.FormatDuration(s.Timeout), s.TimeoutSetting)
 	if s.HasFloor {

@@ -21,7 +21,7 @@ const (
 func (j *judge) stalls() {
 	for _, s := range j.Stages.Stalls {
 		isSecondOperation := s.Kind == stages.Disk && j.has("disk_hangs")
-		if s.Lasts() && !isSecondOperation {
+		if s.Lasts() && !isSecondOperation && !isOperation(s.Kind) {
 			j.add(j.describeStall(s))
 		}
 	}
@@ -107,7 +107,7 @@ func (s sinkJudge) lastInterruption() interruption {
 		switch {
 		case delivers && stall.Name == s.state.Name:
 			next.cause = "Delivery was stalled"
-		case !stall.Kind.Stops(stages.Drain):
+		case !stall.Kind.Stops(stages.Drain), isOperation(stall.Kind): // the latter must not hide an outage
 			continue
 		}
 		if stall.Lasts() {

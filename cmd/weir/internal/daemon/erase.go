@@ -18,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -32,7 +33,8 @@ type eraser struct {
 	storage  *storage
 	sinks    *sinkSet
 
-	erasing sync.Mutex // held by erase
+	erasing  sync.Mutex // held by erase
+	rewrites stages.Counter
 }
 
 // erase implements admin.Options.Erase.
@@ -137,7 +139,10 @@ func (er *eraser) eraseLetters(ctx context.Context, store admin.LetterStore, wai
 	old, err := er.letterFiles(dir)
 	deadline := time.Now().Add(wait)
 	for err == nil && len(old) > 0 {
-		if err = store.Rewrite(ctx); err != nil {
+		er.rewrites.Begin()
+		err = store.Rewrite(ctx)
+		er.rewrites.End()
+		if err != nil {
 			break
 		}
 		var now []string

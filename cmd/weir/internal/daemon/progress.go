@@ -28,6 +28,10 @@ func (rp *reporter) progressOf(v *delivery, state *admin.SinkState, linger time.
 	}
 	p := condition.Progress{Linger: linger, TryingSince: v.State().TryingSince, FirstFailure: v.firstFailure}
 	v.mu.Unlock()
+	requests := v.Stats().Requests
+	p.AwaitedSince = requests.AwaitedSince
+	p.LastUpload = requests.LastUpload
+	p.RateIsSlack = !requests.RateLimited
 
 	switch {
 	case p.TryingSince.IsZero(): // the drain has yet to start

@@ -22,6 +22,8 @@ func requestsStatus(r drain.RequestStats) admin.Requests {
 		LastTimeout:   timeOrNil(r.LastTimeout),
 		WaitUntil:     timeOrNil(r.WaitUntil),
 		WaitStatus:    r.WaitStatus,
+
+		UploadBytesPerSecond: int64(r.UploadRate),
 	}
 }
 

@@ -70,8 +70,12 @@ func startStallRig(t *testing.T, settings ...string) *stallRig {
 	}
 	r.check(os.WriteFile(r.flags["source.file.paths"], nil, 0o600))
 	cfg, err := config.Load(setting.Source{Flags: r.flags})
+	reread := func() (config.Config, error) {
+		r.hook("reread")
+		return cfg, nil
+	}
 	if err == nil {
-		r.Daemon, err = New(Options{Config: cfg, Log: slog.New(slog.DiscardHandler), openEngine: r.openEngine})
+		r.Daemon, err = New(Options{Config: cfg, Log: slog.New(slog.DiscardHandler), Reread: reread, openEngine: r.openEngine})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -303,11 +307,43 @@ func TestEachStageIsNamedWhileItStandsStill(t *testing.T) {
 			}
 		})
 	}
+	covered[stages.Reload] = t.Run("reload", testASlowReloadIsNamed)
+	covered[stages.Erasure] = t.Run("erasure", testASlowErasureIsNamed)
 	for kind := range stages.Kinds {
 		if !covered[kind] {
 			t.Errorf("no case stops the stage %v", kind)
 		}
 	}
+}
+
+// awaitText waits until the status of a minute later has this text.
+func (r *stallRig) awaitText(text string) {
+	launchtest.Until(r.t, text, func() bool {
+		st := r.lookForAMinute()
+		return strings.Contains(fmt.Sprint(st.Answers, st.Warnings), text)
+	})
+}
+
+func testASlowReloadIsNamed(t *testing.T) {
+	r := startStallRig(t)
+	r.stopAt.Store("reread")
+	r.senders.Go(func() {
+		_, err := r.Reload(t.Context())
+		r.check(err)
+	})
+	r.awaitText("A reload has been running")
+	close(r.released)
+	r.senders.Wait()
+}
+
+func testASlowErasureIsNamed(t *testing.T) {
+	r := startStallRig(t)
+	r.makeDeadLetter()
+	r.hangDisk(vfstest.ReadAt)
+	r.senders.Go(func() { r.check(r.eraser.eraseLetters(t.Context(), r.sinks.letters()[0], time.Minute)) })
+	r.awaitText("An erasure has been rewriting")
+	r.gate.Release()
+	r.senders.Wait()
 }
 
 func (r *stallRig) checkAnswersWithoutDisk() {
