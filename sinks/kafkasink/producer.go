@@ -52,6 +52,7 @@ type producer struct {
 	opts      *Options
 	client    *kgo.Client
 	conns     *setup.Conns
+	seedOnce  sync.Once // for dropHangingSeeds
 	abortOnce sync.Once
 	done      chan struct{} // closed once the client has stopped and dropped its buffers
 

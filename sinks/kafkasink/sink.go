@@ -193,6 +193,7 @@ func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer,
 			<-p.done
 		}
 	}()
+	wait.Connect(func() { p.seedOnce.Do(func() { p.dropHangingSeeds(ctx) }) })
 	records := s.recordsOf(b)
 	missing, err := s.checkTopics(ctx, wait, p, records)
 	if err != nil {

@@ -138,7 +138,9 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	}
 	ctx, a := patience.Begin(ctx, b, s.opts.AckTimeout, errAckTimeout)
 	defer a.End()
-	c, err := s.connect(ctx)
+	var c *connection
+	var err error
+	a.Connect(func() { c, err = s.connect(ctx) })
 	if err != nil {
 		return sinks.Same(len(b.Records), a.Mark(outcomeOf(err)))
 	}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -31,4 +32,13 @@ func refuseReadOnly(ctx context.Context, conn *pgconn.PgConn) error {
 		return nil
 	}
 	return err
+}
+
+// limitLookup gives the lookup of each host a timeout. pgx resolves all names before its own timeout begins.
+func limitLookup(lookup pgconn.LookupFunc, timeout time.Duration) pgconn.LookupFunc {
+	return func(ctx context.Context, host string) ([]string, error) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return lookup(ctx, host)
+	}
 }

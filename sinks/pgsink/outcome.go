@@ -79,6 +79,7 @@ func (s *Sink) connConfig() (*pgx.ConnConfig, error) {
 	files.addPair(config)
 	seekWritable(&config.Config, o.URL)
 	config.ConnectTimeout = o.ConnectTimeout
+	config.LookupFunc = limitLookup(config.LookupFunc, o.ConnectTimeout)
 	config.DialFunc = s.conns.Dial
 	// This mode leaves no prepared statement on the server, so it works through connection poolers.
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe

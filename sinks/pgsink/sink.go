@@ -140,7 +140,7 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, o
 		return err
 	}
 	defer func() { <-s.slots }()
-	c, err := s.acquire(ctx)
+	c, err := s.acquire(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -167,7 +167,7 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, o
 }
 
 // acquire returns an idle connection or opens a new one.
-func (s *Sink) acquire(ctx context.Context) (*session, error) {
+func (s *Sink) acquire(ctx context.Context, a *patience.Attempt) (*session, error) {
 	s.mu.Lock()
 	if n := len(s.idle); n > 0 {
 		c := s.idle[n-1]
@@ -180,7 +180,9 @@ func (s *Sink) acquire(ctx context.Context) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return connect(ctx, config)
+	var c *session
+	a.Connect(func() { c, err = connect(ctx, config) })
+	return c, err
 }
 
 // release returns c to the pool if its statement succeeded or only a row was rejected. After any

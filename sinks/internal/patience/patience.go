@@ -26,7 +26,7 @@ type Attempt struct {
 	watch   *flow.Watch
 	meter   flow.Meter
 	sending atomic.Bool
-	busy    atomic.Bool // it waits for a slot
+	busy    atomic.Bool // it waits for a slot, or connects
 	answers atomic.Bool // an answer has arrived since the last poll
 	unshare func()
 
@@ -85,6 +85,16 @@ func (a *Attempt) Acquire(slots chan<- struct{}) error {
 	case <-a.ctx.Done():
 		return context.Cause(a.ctx)
 	}
+}
+
+// Connect calls connect, and starts the timeout anew when that returns. The time in between does not count, because
+// each attempt would otherwise end at the same host that hangs, and never reach the next. So connect must limit its
+// own time for each host.
+func (a *Attempt) Connect(connect func()) {
+	a.busy.Store(true)
+	defer a.busy.Store(false)
+	connect()
+	a.watch.Start(time.Now())
 }
 
 // Follow counts what the peer acknowledges on c as progress. The attempt has c to itself. c comes
