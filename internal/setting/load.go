@@ -1,6 +1,7 @@
 package setting
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -28,7 +29,7 @@ type Config interface {
 // Source is where values come from. Flags take precedence over variables, and variables over the
 // file.
 type Source struct {
-	File string   // path of a TOML file; empty for none
+	File string   // path of a TOML file; if it is empty, the variable Set.TextVariable may have the text
 	Env  []string // "NAME=value", as from os.Environ
 	// Flags holds flag values, by key name or, for a Shared flag, by flag name.
 	Flags map[string]string
@@ -48,6 +49,7 @@ type Loader struct {
 	lines       map[string]int       // line number of each origin in the file
 	parts       map[string][]*Loader // one for each table of a Repeated section, by name
 	warnings    []string
+	env         []string // Source.Env
 }
 
 // newLoader returns a loader bound to c, and sets c's fields to their defaults.
@@ -67,13 +69,10 @@ func newLoader(c Sections) *Loader {
 // all faults together. Load reads the file and has no other side effects.
 func Load(c Config, src Source) *Loader {
 	l := newLoader(c)
-	if src.File != "" {
-		root, fault := readFile(src.File)
-		if fault != nil { // further faults would be misleading
-			l.all = []*Fault{fault}
-			return l
-		}
-		l.readTable(src.File, "", root)
+	l.env = src.Env
+	if fault := l.readDocument(src.File); fault != nil { // further faults would be misleading
+		l.all = []*Fault{fault}
+		return l
 	}
 	l.readVariables(src.Env)
 	for _, key := range names(src.Flags) {
@@ -86,6 +85,21 @@ func Load(c Config, src Source) *Loader {
 	}
 	l.validate(c)
 	return l
+}
+
+// readDocument applies the file, or without one, the text in the environment.
+func (l *Loader) readDocument(file string) (fault *Fault) {
+	var root *node
+	origin := cmp.Or(file, l.set.TextVariable())
+	if file != "" {
+		root, fault = readFile(file)
+	} else {
+		root, fault = parseDocument(origin, l.Getenv(origin))
+	}
+	if fault == nil {
+		l.readTable(origin, "", root)
+	}
+	return fault
 }
 
 // validate completes and checks c once all its values are set.
@@ -192,10 +206,15 @@ func readFile(path string) (*node, *Fault) {
 	if err != nil {
 		return nil, &Fault{Err: fmt.Errorf("configuration: %w", err)}
 	}
+	return parseDocument(path, string(text))
+}
+
+// parseDocument parses the text of a configuration. path is its origin in a fault.
+func parseDocument(path, text string) (*node, *Fault) {
 	if len(text) > maxFileBytes {
 		return nil, &Fault{Origin: path, Err: errors.New("the file is larger than 1 MiB, the limit for a configuration")}
 	}
-	root, err := parse(string(text))
+	root, err := parse(text)
 	if limit, ok := errors.AsType[*limitError](err); ok {
 		return nil, &Fault{Origin: fmt.Sprintf("%s:%d", path, limit.line), Err: limit}
 	}
@@ -320,7 +339,7 @@ func (l *Loader) readVariables(env []string) {
 	for _, section := range l.set.sections {
 		for _, k := range section.keys {
 			byName[l.set.Variable(k.Name)] = k.Name
-			if k.Variable != "" && !l.set.isShared(k) {
+			if k.Variable != "" && !k.shared {
 				byName[k.Variable] = k.Name
 			}
 		}
@@ -336,7 +355,7 @@ func (l *Loader) readVariables(env []string) {
 		switch {
 		case value == "" || known && key == "":
 		case known:
-			l.Set(key, name, value)
+			l.setFromVariable(key, name, value)
 		case l.hasSectionPrefix(name) && !isServiceLink(pair):
 			hint := l.set.Program + " config show lists the keys"
 			if best := Nearest(name, names(byName)); best != "" {

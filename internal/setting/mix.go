@@ -24,6 +24,7 @@ func Mix(c Config, running, next *Loader, kept []string) *Loader {
 		return next
 	}
 	l := newLoader(c)
+	l.env = next.env
 	for key := range l.keys {
 		l.copyInput(loaderOf(key), key)
 	}
@@ -32,6 +33,7 @@ func Mix(c Config, running, next *Loader, kept []string) *Loader {
 		r.list.Set(reflect.MakeSlice(r.list.Type(), len(tables), len(tables)))
 		for i, sections := range r.all() {
 			part := newLoader(sections)
+			part.env = l.env
 			for key := range part.keys {
 				part.copyInput(tables[i], key)
 			}

@@ -45,6 +45,7 @@ func (l *Loader) readRepeated(path string, r *repeated, n *node) {
 	r.list.Set(reflect.MakeSlice(r.list.Type(), len(n.elements), len(n.elements)))
 	for i, c := range r.all() {
 		part := newLoader(c)
+		part.env = l.env
 		part.origins[r.name] = part.at(path, n.elements[i].line)
 		part.readTable(path, r.name+".", n.elements[i])
 		part.checkValues()

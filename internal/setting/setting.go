@@ -71,6 +71,7 @@ type Key struct {
 	minValue, maxValue int64
 	bounded            bool // a maximum was declared
 	bytes              bool // the number is a size
+	shared             bool // its Flag and Variable are those of a Shared
 	oneOf              []string
 	example            string
 	show               func(string) string // redacts secrets; nil if there are none
@@ -78,7 +79,7 @@ type Key struct {
 
 // Shared is a flag and variable whose target key is chosen at load time.
 type Shared struct {
-	Flag, Help string
+	Flag, Help string // empty for no flag
 	Variable   string // empty for none
 	List       bool   // the flag can be repeated; its values are joined with commas
 	// Choose returns the key to set to value, or "" if it has consumed the value itself or reported
@@ -106,6 +107,7 @@ func (s *Set) Share(shared Shared, keys ...*Key) {
 	s.shared = append(s.shared, &shared)
 	for _, k := range keys {
 		k.Flag, k.Variable = shared.Flag, shared.Variable
+		k.shared = true
 	}
 }
 
@@ -121,20 +123,18 @@ func (s *Set) Flags() []Flag {
 	var all []Flag
 	for _, section := range s.sections {
 		for _, k := range section.keys {
-			if k.Flag != "" && !s.isShared(k) {
+			if k.Flag != "" && !k.shared {
 				kind := k.field.Kind()
 				all = append(all, Flag{k.Flag, k.Help, k.Name, kind == reflect.Bool, kind == reflect.Slice})
 			}
 		}
 	}
 	for _, shared := range s.shared {
-		all = append(all, Flag{Name: shared.Flag, Help: shared.Help, Source: shared.Flag, List: shared.List})
+		if shared.Flag != "" {
+			all = append(all, Flag{Name: shared.Flag, Help: shared.Help, Source: shared.Flag, List: shared.List})
+		}
 	}
 	return all
-}
-
-func (s *Set) isShared(k *Key) bool {
-	return slices.ContainsFunc(s.shared, func(shared *Shared) bool { return shared.Flag == k.Flag })
 }
 
 // all returns the sections, plus an empty section for each array of tables.

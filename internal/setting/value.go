@@ -244,10 +244,19 @@ func isVariableName(text string) bool {
 // SafeName returns text if it is clearly a file name (it contains a slash), a variable name (it is
 // upper case) or a credential. Otherwise it returns a placeholder.
 func SafeName(text string) string {
+	if looksLikeAddress(text) {
+		return hidden
+	}
 	if strings.Contains(text, "/") || isVariableName(text) || strings.HasPrefix(text, Credential) {
 		return text
 	}
 	return hidden
+}
+
+// looksLikeAddress reports whether text is a URL or a connection string, whose slashes do not make it a path.
+func looksLikeAddress(text string) bool {
+	lower := strings.ToLower(text)
+	return strings.Contains(text, "://") || strings.Contains(text, "@tcp(") || strings.Contains(lower, "password=")
 }
 
 // Credential is the prefix for a file that systemd passes to a service (LoadCredential=).
@@ -279,7 +288,7 @@ func SafeAddress(text string) string {
 
 func safeURL(text string) string {
 	if !strings.Contains(text, "://") { // host:port, which has no secret
-		if strings.Contains(text, "@") {
+		if strings.ContainsAny(text, "@=") { // a login, or keywords like password=x
 			return hidden
 		}
 		return text

@@ -13,8 +13,10 @@ import (
 	"text/template"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink/internal/preset"
 	"github.com/weir-agent/weir/sinks/internal/auth"
@@ -119,7 +121,12 @@ type Options struct {
 	SigningSecretFile, SigningSecretEnv string
 	SigningHeader                       string
 	SigningScheme                       string
+
+	urlSecret
 }
+
+// urlSecret is set by the daemon, if it has taken a secret out of a URL.
+type urlSecret = hidden.Field[secret.InURL]
 
 // Declare declares the settings of the [sink.http] section.
 func (o *Options) Declare(s *setting.Section) {
@@ -350,6 +357,7 @@ func (s *settings) login() httpclient.Login {
 		Section: section, TokenFile: s.TokenFile, TokenEnv: s.TokenEnv,
 		TokenHeader: s.traits.TokenHeader, TokenPrefix: s.traits.TokenPrefix,
 		Username: s.Username, Password: s.pass, PasswordFile: s.PasswordFile, PasswordEnv: s.PasswordEnv,
+		InURL: hidden.Get(s).Or("password", secret.Text{}),
 		OAuth: s.OAuth, AWSService: s.AWSService, AWSRegion: s.AWSRegion, AWS: s.AWS,
 	}
 }

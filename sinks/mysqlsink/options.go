@@ -24,7 +24,9 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -80,7 +82,12 @@ type Options struct {
 	TimeZone  string
 
 	OrderedBatches bool
+
+	urlSecret
 }
+
+// urlSecret is set by the daemon, if it has taken a secret out of a URL.
+type urlSecret = hidden.Field[secret.InURL]
 
 // Declare declares the settings of the section [sink.mysql].
 func (o *Options) Declare(s *setting.Section) {
@@ -132,8 +139,8 @@ func (o Options) Check() error {
 	return err
 }
 
-func (o *Options) password() setup.Secret {
-	return setup.Secret{File: o.PasswordFile, Env: o.PasswordEnv}
+func (o *Options) password() secret.Source {
+	return hidden.Get(o).Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv})
 }
 
 func (o *Options) tlsFiles() setup.TLS {

@@ -25,8 +25,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -57,7 +59,12 @@ type Options struct {
 	ConnectTimeout time.Duration
 	AckTimeout     time.Duration
 	AcceptLoss     bool
+
+	urlSecret
 }
+
+// urlSecret is set by the daemon, if it has taken a secret out of a URL.
+type urlSecret = hidden.Field[secret.InURL]
 
 // Declare declares the settings of the section [sink.nats].
 func (o *Options) Declare(s *setting.Section) {
@@ -106,9 +113,12 @@ func (o Options) Check() error {
 	return err
 }
 
-func (o *Options) token() setup.Secret { return setup.Secret{File: o.TokenFile, Env: o.TokenEnv} }
-func (o *Options) password() setup.Secret {
-	return setup.Secret{File: o.PasswordFile, Env: o.PasswordEnv}
+func (o *Options) token() secret.Source {
+	return hidden.Get(o).Or("token", secret.Text{File: o.TokenFile, Env: o.TokenEnv})
+}
+
+func (o *Options) password() secret.Source {
+	return hidden.Get(o).Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv})
 }
 
 func (o *Options) tls() setup.TLS {

@@ -11,8 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -48,7 +50,12 @@ type Options struct {
 
 	TimeField string
 	TimeZone  string
+
+	urlSecret
 }
+
+// urlSecret is set by the daemon, if it has taken a secret out of a URL.
+type urlSecret = hidden.Field[secret.InURL]
 
 // Declare declares the settings of the section [sink.otlp].
 func (o *Options) Declare(s *setting.Section) {
@@ -137,6 +144,7 @@ func (o *Options) login() httpclient.Login {
 		Section: section, TokenFile: o.TokenFile, TokenEnv: o.TokenEnv,
 		TokenHeader: "Authorization", TokenPrefix: "Bearer ",
 		Username: o.Username, PasswordFile: o.PasswordFile, PasswordEnv: o.PasswordEnv,
+		InURL: hidden.Get(o).Or("password", secret.Text{}),
 		OAuth: o.OAuth, AWSService: o.AWSService, AWSRegion: o.AWSRegion, AWS: o.AWS,
 	}
 }

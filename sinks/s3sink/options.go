@@ -35,7 +35,9 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -98,7 +100,12 @@ type Options struct {
 
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
+
+	urlSecret
 }
+
+// urlSecret is set by the daemon, if it has taken a secret out of a URL.
+type urlSecret = hidden.Field[secret.InURL]
 
 // Declare declares the settings of the section [sink.s3].
 func (o *Options) Declare(s *setting.Section) {
@@ -152,8 +159,8 @@ func (o Options) Check() error {
 	return err
 }
 
-func (o *Options) secretKey() setup.Secret {
-	return setup.Secret{File: o.SecretKeyFile, Env: o.SecretKeyEnv}
+func (o *Options) secretKey() secret.Source {
+	return hidden.Get(o).Or("secret_key", secret.Text{File: o.SecretKeyFile, Env: o.SecretKeyEnv})
 }
 
 func (o *Options) sessionToken() setup.Secret {

@@ -40,11 +40,26 @@ type Config struct {
 }
 
 // Describe names the configuration file that a command has read, which is "" for none.
-func Describe(file string) string { return cmp.Or(file, "no file; defaults, variables and flags only") }
+func (c Config) Describe(file string) string {
+	return cmp.Or(file, c.textVariable(), "no file; defaults, variables and flags only")
+}
 
-// Unread points out a configuration in the working directory that is not the file that was read. It returns "" if
-// there is none.
+// textVariable returns the name of the variable for the text of a configuration if it is set, or else "".
+func (c Config) textVariable() string {
+	var set setting.Set
+	c.New().Declare(&set)
+	if os.Getenv(set.TextVariable()) == "" {
+		return ""
+	}
+	return set.TextVariable()
+}
+
+// Unread points out a configuration in the environment or the working directory that is not the file that was read.
+// It returns "" if there is none.
 func (c Config) Unread(file string) string {
+	if variable := c.textVariable(); variable != "" && file != "" {
+		return fmt.Sprintf("%s was not read, because the file %s takes its place", variable, file)
+	}
 	local, err := os.Stat(c.FileName)
 	if err != nil || local.IsDir() {
 		return ""
@@ -57,7 +72,7 @@ func (c Config) Unread(file string) string {
 
 // Report prints which configuration file a command has read, and its warnings.
 func (c Config) Report(w io.Writer, file string, warnings []string) {
-	fmt.Fprintln(w, "configuration:", Describe(file))
+	fmt.Fprintln(w, "configuration:", c.Describe(file))
 	if note := c.Unread(file); note != "" {
 		fmt.Fprintln(w, "note:", note)
 	}

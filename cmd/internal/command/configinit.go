@@ -37,6 +37,10 @@ type Starter struct {
 	// Secret goes into SecretFile, unless that is empty.
 	Secret, SecretFile string
 	Sample             string // the record for sink try, or "" for its default
+	// OnlyForwards is true if the destination accepts no made-up record, so that sink try can only reach it.
+	OnlyForwards bool
+	// IsExclusive is true if sink try cannot open the sink while the daemon has it open.
+	IsExclusive bool
 }
 
 func (c Config) initCommand() *cobra.Command {
@@ -134,7 +138,14 @@ func (c Config) findings(file string) string {
 }
 
 func (c Config) suggestTry(file string, s Starter) string {
-	line := "send a test record with: " + c.name() + " sink try --config " + shell.Word(file)
+	try := c.name() + " sink try --config " + shell.Word(file)
+	if s.OnlyForwards {
+		return "see whether the application can be reached with: " + try + " --any-answer\n"
+	}
+	line := "send a test record with: " + try
+	if s.IsExclusive {
+		line = "before you start, " + line
+	}
 	if s.Sample != "" {
 		line += " " + shell.Word(s.Sample)
 	}

@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/weir-agent/weir/internal/setting"
@@ -82,7 +83,7 @@ func ReadFile(name string) ([]byte, error) {
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) && setting.SafeName(path) != path {
-		return nil, fmt.Errorf("%w: give the path including its directory", fs.ErrNotExist)
+		return nil, missingHere(path)
 	}
 	if err != nil {
 		return nil, err
@@ -96,6 +97,36 @@ func ReadFile(name string) ([]byte, error) {
 		return nil, fmt.Errorf("%s is empty", path)
 	}
 	return data, nil
+}
+
+// missingHere returns the error for a file that the working directory does not have.
+func missingHere(name string) error {
+	dir, err := os.Getwd()
+	if err != nil {
+		dir = "the working directory"
+	}
+	if !isFileName(name) {
+		return fmt.Errorf("%w in %s: give the path including its directory (the name is not shown, because it "+
+			"could be the secret itself)", fs.ErrNotExist, dir)
+	}
+	return fmt.Errorf("%s: %w in %s: create it, or give the path including its directory", name, fs.ErrNotExist, dir)
+}
+
+// secretWords are what the files with secrets are called, or what their names end in.
+const secretWords = "secret secrets password passwd token key keys creds credentials cert url dsn"
+
+// isFileName reports whether a name without a directory is clearly that of a file, and not a misplaced secret: it is
+// like app.secret, ca.pem, db_password or token.
+func isFileName(name string) bool {
+	const letters, maxExtension = "abcdefghijklmnopqrstuvwxyz", 4
+	end := strings.LastIndexAny(name, "._-")
+	last := name[end+1:]
+	isExtension := end >= 0 && name[end] == '.'
+	isKnownWord := slices.Contains(strings.Fields(secretWords), last)
+	if isExtension {
+		return isKnownWord || last != "" && len(last) <= maxExtension && strings.Trim(last, letters) == ""
+	}
+	return isKnownWord && strings.Trim(name, letters+"_-") == ""
 }
 
 // TLS holds the paths of the PEM files for a TLS connection. Each may be empty.

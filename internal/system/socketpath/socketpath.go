@@ -16,6 +16,8 @@ import (
 const (
 	// PackagedConfig is the configuration file of the packaged daemon.
 	PackagedConfig = "/etc/weir/weir.toml"
+	// TextVariable holds the text of a configuration, which applies unless a file is named.
+	TextVariable   = "WEIR_CONFIG_TEXT"
 	packagedSocket = "/run/weir/weir.sock"
 	defaultDataDir = "weir-data"
 	maxConfigBytes = 1 << 20 // the daemon refuses a larger file
@@ -29,7 +31,7 @@ func Find() string {
 	if path := cmp.Or(os.Getenv("WEIR_SOCKET"), os.Getenv("WEIR_SOCKET_PATH")); path != "" {
 		return path
 	}
-	file := decode[config](ConfigFile())
+	file := configured()
 	if file.Socket.Path != "" {
 		return file.Socket.Path
 	}
@@ -37,6 +39,18 @@ func Find() string {
 		return In(dir)
 	}
 	return Default()
+}
+
+// configured returns what the daemon's file, or else its text in the environment, says about the socket.
+func configured() config {
+	if file := ConfigFile(); file != "" {
+		return decode[config](file)
+	}
+	var c config
+	if _, err := toml.Decode(os.Getenv(TextVariable), &c); err != nil {
+		return config{}
+	}
+	return c
 }
 
 // Default returns the socket to use if no setting names one.
@@ -60,7 +74,8 @@ func ConfigFile() string {
 func usePackaged() bool {
 	_, here := os.Stat(defaultDataDir)
 	_, there := os.Stat(PackagedConfig)
-	return os.Getenv("WEIR_DATA_DIR") == "" && errors.Is(here, fs.ErrNotExist) && there == nil
+	hasOwnSettings := os.Getenv("WEIR_DATA_DIR") != "" || os.Getenv(TextVariable) != ""
+	return !hasOwnSettings && errors.Is(here, fs.ErrNotExist) && there == nil
 }
 
 // Settings is what a configuration file says about the socket's file.

@@ -67,6 +67,11 @@ func (s *Options) readFiles() (credentialFiles, error) {
 		}
 		*one.dst = data
 	}
+	if s.InURL.Set() {
+		password, err := s.InURL.Read()
+		all = append(all, err)
+		f.password = []byte(password)
+	}
 	f.headers = map[string]string{}
 	for name, path := range s.HeaderFiles {
 		data, err := setup.ReadFile(path)
@@ -90,7 +95,7 @@ func (s *Options) credentials(f credentialFiles) (*credentials, error) {
 			all = append(all, errors.New(s.Section+".token_file: contains characters not allowed in a header"))
 		}
 	}
-	if s.PasswordFile != "" {
+	if s.PasswordFile != "" || s.InURL.Set() {
 		password = string(bytes.TrimRight(f.password, "\r\n"))
 	}
 	switch {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/auth"
 )
 
@@ -19,6 +20,8 @@ type Login struct {
 
 	Username, Password        string
 	PasswordFile, PasswordEnv string
+	// InURL is the password that the daemon has taken out of the URL, if any.
+	InURL secret.Source
 
 	OAuth                 auth.OAuth
 	AWSService, AWSRegion string

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -36,7 +37,7 @@ type Dialect struct {
 // Options are the options that every SQL sink has.
 type Options struct {
 	URL      string
-	Password setup.Secret
+	Password secret.Source
 	TLS      setup.TLS
 	Table    string
 	Columns  setup.Columns

@@ -49,3 +49,7 @@ func TestSettingsWithoutEffectOnlyWarn(t *testing.T) {
 		t.Errorf("got %v and %q, want two warnings", err, c.warnings)
 	}
 }
+
+func TestEverySettingComesFromTheEnvironment(t *testing.T) {
+	settingtest.EverySettingComesFromTheEnvironment(t, func() *Config { return new(Config) })
+}

@@ -61,6 +61,7 @@ var omittedSettings = []omission{
 	omit("it needs a broker; cmd/weir/e2e/fleet has one", "source.weida.url"),
 	omit("a forgotten producer's duplicates cannot be told from a fault", "wab.max_writers", "wab.writer_idle_time"),
 	omit("TestEngineHistories draws missing keys", "wab.read_timeout"),
+	omit("another way to read the same URL", in("sink.http", "url_file url_env")...),
 	omit("another way to read the same keys", "wab.key_env", "wab.key_command"),
 	omit("it authenticates a request, and changes no record's fate", in("sink.http",
 		`header_files header_env token_file token_env username password_file password_env cert_file key_file ca_file

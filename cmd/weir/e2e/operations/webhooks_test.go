@@ -306,6 +306,11 @@ func TestAnEventIsFoundAndResentByItsProvidersID(t *testing.T) {
 	s.run("replay --id guid-1 --id guid-2 --id guid-1", "sink github", "replayed 3 records")
 	s.run("replay --id evt_1", "sink stripe", "replayed 1 record")
 	s.run("replay --id "+s.where("guid-10")[0].ID, "replayed 1 record")
+	digits := strings.TrimPrefix(s.where("guid-10")[0].ID, "sha256:")
+	for _, short := range []string{digits[:8], digits[:12], "sha256:" + digits[:12], strings.ToUpper(digits[:12]), digits} {
+		s.run("where "+short, "event guid-10")
+		s.run("replay --stdout --id "+short, `"event_id":"guid-10"`)
+	}
 	s.run("replay --id stuck --stdout", `"event_id":"stuck"`)
 	for command, want := range map[string]string{
 		"--id guid":                 "no readable record has this whole id",

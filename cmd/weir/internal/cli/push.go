@@ -138,6 +138,9 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	} else {
 		err = pushBatched(ctx, s, o, in, tier, size, &t)
 	}
+	if in.indentation.spansLines && !o.null {
+		fmt.Fprintln(s.err, indentedHint)
+	}
 	return t.report(s.err, err)
 }
 

@@ -19,6 +19,7 @@ type input struct {
 	failed      error // why a record without a delimiter was dropped
 	cut         bool  // the current record has no delimiter, so its writer may not have finished it
 	again       bool  // next yields the current record once more
+	indentation indentation
 
 	file  *os.File // source, if it is a regular file
 	start int64    // where file was at first
@@ -42,6 +43,7 @@ func (in *input) scan(r io.Reader) error {
 		return advance, token, err
 	})
 	in.again = false
+	in.indentation.lines = 0
 	return nil
 }
 
@@ -62,6 +64,7 @@ func (in *input) next() bool {
 	}
 	for in.lines.Scan() {
 		if len(in.record()) > 0 {
+			in.indentation.observe(in.record())
 			return !in.cut || in.endIsGenuine()
 		}
 	}

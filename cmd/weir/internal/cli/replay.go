@@ -73,8 +73,8 @@ func newReplay(s streams) *cobra.Command {
 	flags.StringVar(&f.since, "since", "", `start of the range, like 2h, 1d, 14:00, "2026-12-29 14:00" or an RFC 3339 `+
 		"time, or all for every retained record")
 	flags.StringVar(&f.until, "until", "", "end of the range, exclusive (default: the start of the replay)")
-	flags.StringArrayVar(&f.ids, "id", nil, "send only the webhook with this event id, or the record with this id "+
-		"(repeatable); --since is then optional")
+	flags.StringArrayVar(&f.ids, "id", nil, "send only the webhook with this event id, or the record whose id "+
+		"begins with these 8 or more digits (repeatable); --since is then optional")
 	flags.StringVar(&f.sink, "sink", "", "name of the sink, if there are several")
 	flags.StringVar(&f.to, "to", "", "send to the sink of this configuration file instead; implies --include-undelivered")
 	flags.BoolVar(&f.stdout, "stdout", false, "print JSON lines instead of sending; implies --include-undelivered")

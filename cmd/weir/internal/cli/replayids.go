@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,7 +28,7 @@ func (f *replayFlags) findEvents(cmd *cobra.Command, s streams, cfg *config.Conf
 	positions := replay.Remainder{}
 	for _, id := range f.ids {
 		id = strings.TrimSpace(id)
-		found, err := findRecords(cmd.Context(), s, cfg, locate.ID(id), maxWhereLimit)
+		found, err := findByID(cmd.Context(), s, cfg, id)
 		if err != nil {
 			return nil, askForConfig(cmd, err)
 		}
@@ -37,6 +38,7 @@ func (f *replayFlags) findEvents(cmd *cobra.Command, s streams, cfg *config.Conf
 		switch {
 		case len(found.Records) == 0:
 			return nil, fmt.Errorf("--id %s: nothing was replayed, because no readable record has this whole id. "+
+				"A record's id may be shortened to 8 digits or more, but an event's may not. "+
 				"wab.retention says how long delivered events are kept. weir where also finds a record by its text, "+
 				"and shows a sha256: id for --id", sinks.CleanReason(id))
 		case found.More:
@@ -53,6 +55,22 @@ func (f *replayFlags) findEvents(cmd *cobra.Command, s streams, cfg *config.Conf
 		f.sink = names[0]
 	}
 	return positions, nil
+}
+
+// findByID returns the records of an event, or else the one record whose id begins with id. The event comes first,
+// because its id may consist of digits too.
+func findByID(ctx context.Context, s streams, cfg *config.Config, id string) (locate.Result, error) {
+	found, err := findRecords(ctx, s, cfg, locate.ID(id), maxWhereLimit)
+	short, isShort := locate.ShortID(id)
+	if err != nil || len(found.Records) > 0 || !isShort {
+		return found, err
+	}
+	found, err = findRecords(ctx, s, cfg, short, maxWhereLimit)
+	isOther := func(r *locate.Record) bool { return r.ID != found.Records[0].ID }
+	if err == nil && slices.ContainsFunc(found.Records, isOther) {
+		err = fmt.Errorf("--id %s: nothing was replayed, because several ids begin with it: give more digits", id)
+	}
+	return found, err
 }
 
 // sinksOfEvents returns the configured sinks that the events were routed to.

@@ -44,7 +44,8 @@ func configFlags(cmd *cobra.Command) func() (config.Config, error) {
 // askForConfig adds a hint to an error that the daemon's sinks or keys would explain, unless cmd has
 // read a configuration.
 func askForConfig(cmd *cobra.Command, err error) error {
-	if err == nil || cmd.Flags().Changed("config") || configFile(cmd) != "" {
+	hasText := os.Getenv(socketpath.TextVariable) != ""
+	if err == nil || cmd.Flags().Changed("config") || configFile(cmd) != "" || hasText {
 		return err
 	}
 	const hint = "if the daemon has a configuration file, pass it with --config"
@@ -111,7 +112,7 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 		return filesystem.CurrentSandbox().Explain(err, cfg.OwnFiles().Dirs()...)
 	}
 	freebind.Warn(logger, preflight.Addresses(&cfg)...)
-	logger.Info("configuration", "from", command.Describe(cfg.File))
+	logger.Info("configuration", "from", configuration.Describe(cfg.File))
 	reloads := service.OnHangup(ctx, func() {
 		if _, err := d.Reload(ctx); err != nil {
 			logger.Error("SIGHUP", "error", err)

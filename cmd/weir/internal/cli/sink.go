@@ -27,6 +27,8 @@ func newSink(s streams) *cobra.Command {
   weir sink try --config /etc/weir/weir.toml '{"level":"info","text":"it works"}'`,
 	}
 	only := sinkNameFlag(try)
+	anyAnswer := try.Flags().Bool("any-answer", false, "succeed if an HTTP sink's application answers at all, as "+
+		"for webhooks, which have their own paths and content")
 	load := deliveryFlags(try)
 	try.RunE = func(cmd *cobra.Command, args []string) error {
 		cfg, err := load()
@@ -42,7 +44,7 @@ func newSink(s streams) *cobra.Command {
 		var errs []error
 		for _, one := range cfg.AllSinks() {
 			if *only == "" || *only == one.Name {
-				errs = append(errs, trySink(cmd.Context(), s, &cfg, one, text))
+				errs = append(errs, trySink(cmd.Context(), s, &cfg, one, text, *anyAnswer))
 			}
 		}
 		if len(errs) == 0 {
@@ -56,6 +58,9 @@ func newSink(s streams) *cobra.Command {
 
 const sampleText = `{"message":"hello"}`
 
+const noPathHint = "this record has no path, so it was posted to the URL itself. A forwarded request goes to its own " +
+	"path, which may well work: pass --any-answer to see only whether the application answers"
+
 // nextActions describes what the daemon would do after each verdict.
 var nextActions = map[sinks.Verdict]string{
 	sinks.Delivered: "weir would continue with the next record",
@@ -65,14 +70,12 @@ var nextActions = map[sinks.Verdict]string{
 	sinks.Reject:    "weir would dead-letter the record, provided that the sink accepts others",
 }
 
-func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink, text string) error {
+func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink, text string, anyAnswer bool) error {
 	if reason := holdOf(cfg, to); reason != "" {
 		return fmt.Errorf("nothing was sent, because weir would hold delivery. %s", reason)
 	}
 	ctx, stop := command.UntilSignal(ctx)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, cfg.DrainOf(to).SinkTimeout)
-	defer cancel()
 	r := record.Record{Payload: []byte(text), Appended: time.Now()}
 	sink, err := to.Open()
 	if err != nil {
@@ -89,8 +92,13 @@ func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink
 	r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
 	batch := []record.Record{r}
 	began := time.Now()
-	o := sink.Deliver(ctx, sinks.Batch{Records: batch, Key: record.BatchKey(batch), Attempt: 1})[0]
+	o := deliverOnce(ctx, sink, batch, cfg.DrainOf(to).SinkTimeout)
 	took := time.Since(began).Round(time.Millisecond)
+	if anyAnswer && to.Type == "http" && isFromApplication(o.Status) {
+		fmt.Fprintf(s.out, "sink      %s\noutcome   reached after %v, and answered a made-up request with %d\n",
+			to.Target(), took, o.Status)
+		return sink.Close()
+	}
 	fmt.Fprintf(s.out, "sink      %s\nrecord    %s\nid        %s\noutcome   %s after %v\n", to.Target(), text, r.ID,
 		o.Verdict, took)
 	if o.Reason != "" {
@@ -113,6 +121,9 @@ func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink
 	if hint == "" && o.Status == http.StatusUnsupportedMediaType {
 		hint = contenttype.Unsupported
 	}
+	if to.ForwardsRequests() && (o.Status == http.StatusNotFound || o.Status == http.StatusMethodNotAllowed) {
+		hint = noPathHint
+	}
 	if hint != "" {
 		fmt.Fprintf(s.out, "hint      %s\n", hint)
 	}
@@ -123,3 +134,27 @@ func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink
 	}
 	return errors.Join(err, sink.Close())
 }
+
+// isFromApplication reports whether there is an HTTP status, and not one with which a proxy says that it got none.
+func isFromApplication(status int) bool {
+	return status != 0 && (status < http.StatusBadGateway || status > http.StatusGatewayTimeout)
+}
+
+// deliverOnce makes one attempt at a record. As in the daemon, the timeout counts only the time without progress, so
+// that a sink can get past a host that hangs.
+func deliverOnce(ctx context.Context, sink sinks.Sink, batch []record.Record, timeout time.Duration) sinks.Outcome {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	w := watchdog{time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) }), timeout}
+	defer w.timer.Stop()
+	return sink.Deliver(ctx, sinks.Batch{Records: batch, Key: record.BatchKey(batch), Attempt: 1, Monitor: w})[0]
+}
+
+// watchdog is the sinks.Monitor of deliverOnce.
+type watchdog struct {
+	timer   *time.Timer
+	timeout time.Duration
+}
+
+func (w watchdog) Progress()    { w.timer.Reset(w.timeout) }
+func (watchdog) Stopping() bool { return false }

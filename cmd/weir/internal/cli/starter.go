@@ -8,8 +8,6 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
@@ -66,20 +64,17 @@ func starter(r command.StarterRequest) (command.Starter, error) {
 	if d.Secret == "" {
 		s.todo += s.needsLogin
 	}
-	result := command.Starter{
+	return command.Starter{
 		Text:   fmt.Sprintf(starterHead, s.purpose, d.Sink) + settingLines(d) + restFor(d, s.rest),
 		Advice: s.todo + remarks(d) + warnings + betterCommand(d, r),
 		Secret: d.Secret, SecretFile: secretFile,
-	}
-	if d.Text("preset") == "influxdb" { // it takes no JSON
-		result.Sample = `greetings message="hello"`
-	}
-	return result, nil
+		Sample: sampleFor(d), IsExclusive: d.Sink == "file",
+	}, nil
 }
 
 // translate returns the settings for the URL, and the file for its password, or "".
 func translate(r command.StarterRequest) (d pasted.Destination, secretFile string, err error) {
-	if err := checkPrintable(r.URL); err != nil {
+	if err := pasted.CheckPrintable(r.URL, maxURLBytes); err != nil {
 		return d, "", err
 	}
 	d, err = pasted.Translate(r.Sink, r.URL)
@@ -135,7 +130,21 @@ func betterCommand(d pasted.Destination, r command.StarterRequest) string {
 	if d.Resembles == "" {
 		return ""
 	}
+	better, err := pasted.Translate(d.Resembles, r.URL)
+	if err == nil {
+		_, err = placeSecret(&better, command.StarterRequest{File: "weir.toml"})
+	}
+	if err == nil {
+		_, err = checkStarter(better, nil)
+	}
+	if err != nil { // the command would remove the configuration, and then fail
+		return fmt.Sprintf("hint: if this URL is for %s, it needs --sink %[1]s and another form: %v\n",
+			d.Resembles, err)
+	}
 	line := "weir config init"
+	if r.File == "" && better.Secret != "" { // its password needs a file beside the configuration
+		line += " weir.toml"
+	}
 	if r.File != "" {
 		line = fmt.Sprintf("rm %s && %s %[1]s", shell.Word(r.File), line)
 	}
@@ -168,7 +177,7 @@ func checkStarter(d pasted.Destination, implied map[string]string) (warnings str
 		values["sink.postgres.table"] = d.Schema + ".weir_records"
 	}
 	for _, text := range values {
-		if err := checkPrintable(text); err != nil { // it may have been percent-encoded
+		if err := pasted.CheckPrintable(text, maxURLBytes); err != nil { // it may have been percent-encoded
 			return "", err
 		}
 	}
@@ -185,16 +194,4 @@ func checkStarter(d pasted.Destination, implied map[string]string) (warnings str
 func isHTTPURL(url string) bool {
 	scheme, _, _ := strings.Cut(strings.ToLower(url), "://")
 	return scheme == "http" || scheme == "https"
-}
-
-// checkPrintable validates text that is written with %q. Errors do not quote it, because it may contain a secret.
-func checkPrintable(url string) error {
-	if len(url) > maxURLBytes {
-		return fmt.Errorf("the URL has %d bytes, and the limit is %d", len(url), maxURLBytes)
-	}
-	// Go and TOML quote printable text in the same way.
-	if !utf8.ValidString(url) || strings.ContainsFunc(url, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return errors.New("the URL has an invisible or invalid character: remove or percent-encode it")
-	}
-	return nil
 }

@@ -98,6 +98,7 @@ func webhookStarter(providers []string, r command.StarterRequest) (command.Start
 		Text:   webhookHead + sources.String() + sinks.String(),
 		Advice: steps.String() + remarks(d) + warnings + pathWarning(d.Text("url")),
 		Secret: d.Secret, SecretFile: secretFile,
+		OnlyForwards: true,
 	}, nil
 }
 

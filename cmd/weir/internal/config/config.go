@@ -101,7 +101,7 @@ func Load(src setting.Source) (Config, error) {
 	l := setting.Load(&c, src)
 	c.Warnings = l.Warnings()
 	c.NoteOrigin(src, l)
-	return c, l.Err()
+	return c, errors.Join(l.Err(), c.unreadURLs())
 }
 
 // NoteOrigin sets File, and what IsSet needs.
@@ -169,7 +169,7 @@ func (c *Config) Declare(s *setting.Set) {
 	c.Admin.Declare(admin, "127.0.0.1:9185", "the status page, status API, metrics and health checks")
 	admin.Key("listen").Variable = "WEIR_ADMIN"
 	admin.Text("otlp_url", &c.OTLP, "", "URL of an OpenTelemetry endpoint to send metrics to every minute, like "+
-		"\"http://127.0.0.1:4318/v1/metrics\". Empty: none.")
+		"\"http://127.0.0.1:4318/v1/metrics\". Empty: none.").Address()
 
 	c.Log.Declare(s.Section("log", "The daemon's log output, on standard error."))
 

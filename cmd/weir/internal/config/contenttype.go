@@ -20,3 +20,9 @@ func (s *Sink) DeclaresJSON() bool {
 	o, ok := s.byType[s.Type].Options.(*httpsink.Options)
 	return ok && strings.Contains(o.ContentType, "json")
 }
+
+// ForwardsRequests reports whether s is an HTTP sink that sends each stored request to its own path.
+func (s *Sink) ForwardsRequests() bool {
+	o, ok := s.byType[s.Type].Options.(*httpsink.Options)
+	return ok && o.Format == httpsink.FormatRequest
+}

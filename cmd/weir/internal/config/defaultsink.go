@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/givenurl"
 	"github.com/weir-agent/weir/internal/setting"
 )
 
@@ -22,8 +23,10 @@ func readChoice(l *setting.Loader) choice {
 	}
 	c := choice{unchosen: l.Origin("sink.file.path") == ""}
 	for _, t := range sinkTypes {
-		if t.address != "" && l.Origin("sink."+t.name+"."+t.address) != "" {
-			c.intended = t.name
+		for _, key := range []string{t.address, givenurl.FileKey, givenurl.EnvKey} {
+			if l.Origin("sink."+t.name+"."+key) != "" {
+				c.intended = t.name
+			}
 		}
 	}
 	return c

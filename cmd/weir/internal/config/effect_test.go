@@ -76,3 +76,7 @@ func report(src setting.Source) string {
 	}
 	return strings.ReplaceAll(strings.Join(c.Warnings, "\n"), src.File, "warning")
 }
+
+func TestEverySettingComesFromTheEnvironment(t *testing.T) {
+	settingtest.EverySettingComesFromTheEnvironment(t, func() *Config { return new(Config) })
+}

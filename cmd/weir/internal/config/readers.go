@@ -30,6 +30,10 @@ func (r Reader) UsesPipe() bool { return slices.ContainsFunc(r.Secrets, secretwa
 func (c *Config) Readers() []Reader {
 	all := []Reader{c.WAB.reader()}
 	for _, s := range c.AllSinks() {
+		if err := s.givenURL().Unread; err != nil {
+			all = append(all, Reader{Secrets: s.urlFile("sink." + s.Type), Try: func() error { return err }})
+			continue
+		}
 		switch s.Type {
 		case "file", "weida": // opening them creates files, and they read no secret
 		case "http": // PrintSample opens it

@@ -21,6 +21,7 @@ func (c *Config) SecretFiles() (all []secretwatch.Secret) {
 		tokenIsHeader := s.Type == "http" || s.Type == "otlp"
 		section := c.SinkKeyPrefix(i) + s.Type
 		all = append(all, secretsOf(section, s.byType[s.Type].Options.Declare, tokenIsHeader, signing.Choose)...)
+		all = append(all, s.urlFile(section)...)
 	}
 	for i, s := range c.AllSources() {
 		section := "source." + s.Type

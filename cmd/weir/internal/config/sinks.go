@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/givenurl"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
@@ -110,6 +111,7 @@ type Options interface {
 type openable struct {
 	Options
 	open func() (sinks.Sink, error)
+	url  *givenurl.URL // nil unless the URL can have a secret
 }
 
 // optionsFor returns a function that creates empty options bound to the constructor open.
@@ -120,7 +122,14 @@ func optionsFor[O any, S sinks.Sink, P interface {
 ) func() openable {
 	return func() openable {
 		o := new(O)
-		return openable{P(o), func() (sinks.Sink, error) {
+		var url *givenurl.URL
+		if _, takesURL := any(o).(givenurl.Options); takesURL {
+			url = new(givenurl.URL)
+		}
+		return openable{Options: P(o), url: url, open: func() (sinks.Sink, error) {
+			if url != nil && url.Unread != nil {
+				return nil, url.Unread
+			}
 			s, err := open(*o)
 			if err != nil {
 				return nil, err
@@ -228,7 +237,7 @@ func (s *Sink) Target() string { return s.byType[s.Type].Target() }
 
 // Sample returns the request for a sample record, or "" if the sink does not support samples.
 func (s *Sink) Sample() (string, error) {
-	if o, ok := s.byType[s.Type].Options.(sampler); ok {
+	if o, ok := s.byType[s.Type].Options.(sampler); ok && s.givenURL().Unread == nil {
 		return o.Sample()
 	}
 	return "", nil
@@ -297,11 +306,13 @@ func (s *Sink) Declare(set *setting.Set) {
 	set.Overrides("sink.drain", "Batching and retry settings for this sink only. A key that is not set here inherits "+
 		"its value from [drain].", "drain", &s.drain.Options)
 	var addresses []*setting.Key
+	sections := map[string]*setting.Section{}
 	for _, t := range sinkTypes {
 		if t.help == "" {
 			continue
 		}
 		options := set.Options("sink."+t.name, t.help, s.byType[t.name])
+		sections[t.name] = options
 		if t.address != "" {
 			addresses = append(addresses, options.Key(t.address))
 		}
@@ -310,6 +321,7 @@ func (s *Sink) Declare(set *setting.Set) {
 		Flag: "sink-url", Variable: "WEIR_SINK_URL", Help: "Address of the sink. Its scheme selects the " +
 			"type of the sink if --sink is not set.", Choose: s.chooseAddress,
 	}, addresses...)
+	s.declareURLs(set, sections)
 }
 
 // SinkTypeOf returns the type of sink that the scheme of an address selects, or "".
@@ -321,30 +333,6 @@ func SinkTypeOf(address string) string {
 		}
 	}
 	return ""
-}
-
-// chooseAddress returns the key that --sink-url sets. If the sink type is not set, the address's
-// scheme selects it.
-func (s *Sink) chooseAddress(l *setting.Loader, origin, address string) string {
-	if l.Origin("sink.type") == "" {
-		name := SinkTypeOf(address)
-		if name == "" {
-			l.Fault(origin, "sink.type", errors.New("is not set, and cannot be inferred from the address: "+
-				"pass --sink too"))
-			return ""
-		}
-		l.Set("sink.type", origin, name)
-	}
-	for _, t := range sinkTypes {
-		switch {
-		case t.name != s.Type:
-		case t.address == "":
-			l.Fault(origin, "sink.type", fmt.Errorf("is %s, which has no address", s.Type))
-		default:
-			return "sink." + t.name + "." + t.address
-		}
-	}
-	return "" // the type is invalid or has no address
 }
 
 // AllSinks returns the configured sinks. There is always at least one.
@@ -419,7 +407,7 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 		if t.name == s.Type {
 			l.If(t.excludedBy != "", "sink.type", "%q was left out of this "+
 				"build of weir (build tag %s): use the full build, or deliver through a hub", t.name, t.excludedBy)
-			l.Join(o.Check())
+			s.checkOptions(l, t)
 			continue
 		}
 		// Without a type the records would silently go elsewhere.

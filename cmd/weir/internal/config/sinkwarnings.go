@@ -7,7 +7,7 @@ import (
 )
 
 // PrintWarnings prints the ways in which the endpoint may confirm a record that it does not keep, the
-// surprises and hints of s, and its proxies.
+// surprises and hints of s, what the translation of its URL has changed, and its proxies.
 func (c *Config) PrintWarnings(w io.Writer, s *Sink) error {
 	var all []string
 	if o, ok := s.byType[s.Type].Options.(warner); ok {
@@ -18,7 +18,7 @@ func (c *Config) PrintWarnings(w io.Writer, s *Sink) error {
 			return err
 		}
 	}
-	for _, text := range s.Proxies() {
+	for _, text := range slices.Concat(s.givenURL().Notes, s.Proxies()) {
 		if _, err := fmt.Fprintf(w, "sink %s: %s\n", s.Name, text); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,6 +26,7 @@ func (c *Config) UpdateTo(next Config) (Update, error) {
 		next.Sink = c.Sink
 	}
 	changed, restart := setting.Update(c, &next)
+	changed = append(changed, c.urlsWithOtherLogin(&next)...)
 	next.atStart = cmp.Or(c.atStart, new(*c))
 	restart = append(restart, next.keysThatNeedDetails(changed)...)
 	if len(restart) == 0 {
@@ -32,11 +34,12 @@ func (c *Config) UpdateTo(next Config) (Update, error) {
 	}
 	mixed := Config{File: next.File, Warnings: next.Warnings, atStart: next.atStart}
 	mixed.loader = setting.Mix(&mixed, c.loader, next.loader, restart)
-	if err := mixed.loader.Err(); err != nil {
+	if err := errors.Join(mixed.loader.Err(), mixed.unreadURLs()); err != nil {
 		return Update{}, fmt.Errorf("restart weir to apply this configuration. A reload cannot change %s, and the "+
 			"other changes are invalid without that:\n%w", strings.Join(restart, ", "), err)
 	}
 	changed, _ = setting.Update(c, &mixed)
+	changed = append(changed, c.urlsWithOtherLogin(&mixed)...)
 	return Update{Config: mixed, Changed: withoutInherited(changed), NeedRestart: restart}, nil
 }
 

@@ -47,6 +47,16 @@ func ID(id string) Query {
 	return Query{eventID: id}
 }
 
+// ShortID returns the query for the records whose id begins with text. It reports false unless text has 8 to 64 hex
+// digits, with or without sha256: before them.
+func ShortID(text string) (Query, bool) {
+	m := idForm.FindStringSubmatch(strings.ToLower(text))
+	if m == nil {
+		return Query{}, false
+	}
+	return Query{digits: m[2]}, true
+}
+
 // Parse returns the query for a line of weir push --tracked in either form, an id, or any other text.
 func Parse(text string) (Query, error) {
 	words := strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))

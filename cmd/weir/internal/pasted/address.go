@@ -107,7 +107,14 @@ func (t *translation) parseURL(text string) error {
 	if at := queryStart.FindStringIndex(text); at != nil {
 		text, query = text[:at[0]], text[at[0]+1:]
 	}
+	if t.scheme.name == "" && loginInList.MatchString(text) {
+		return errMalformed
+	}
+	user, password := t.user, t.password
 	text = t.cutLogin(text)
+	if user+password != "" && (t.user != user || t.password != password) {
+		return errors.New("the servers have different logins, and weir uses one for all")
+	}
 	hosts, _, _ := strings.Cut(text, "/")
 	t.path = text[len(hosts):]
 	for host := range strings.SplitSeq(hosts, ",") {
@@ -125,6 +132,9 @@ func (t *translation) parseURL(text string) error {
 	}
 	return t.parseQuery(query)
 }
+
+// loginInList matches a list of host:port in which a later server has a login.
+var loginInList = regexp.MustCompile(`^[^:@]*:\d+,.*@`)
 
 // loginInPath matches what follows a scheme with one slash too many.
 var loginInPath = regexp.MustCompile(`^/[^/]*:.*@`)
@@ -147,7 +157,7 @@ func (t *translation) cutLogin(text string) (rest string) {
 		mayBeInPath = false
 	}
 	if mayBeInPath {
-		t.warn(mayHidePassword)
+		t.warnOfHiddenPassword()
 	}
 	if mayBeInPath || strings.Contains(name, "/") {
 		authority, _, _ := strings.Cut(text, "/")

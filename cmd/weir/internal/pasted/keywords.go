@@ -24,6 +24,7 @@ func (t *translation) parseKeywords() error {
 	pair := libpqPair
 	if dotNetStart.MatchString(t.text) {
 		pair = dotNetPair
+		t.isDotNet = true
 	}
 	var hosts, ports string
 	for rest := t.text; rest != ""; {
@@ -41,11 +42,11 @@ func (t *translation) parseKeywords() error {
 			return errKeywords
 		}
 		switch strings.ToLower(name) {
-		case "host", "server":
+		case "host", "server", "datasource", "address", "addr", "networkaddress":
 			hosts = value
 		case "port":
 			ports = value
-		case "dbname", "database":
+		case "dbname", "database", "initialcatalog":
 			t.path = "/" + url.PathEscape(value)
 		default:
 			t.options = append(t.options, newOption(name, value))
@@ -64,15 +65,19 @@ func newOption(name, value string) option {
 // setHosts takes lists. One port applies to all hosts.
 func (t *translation) setHosts(hosts, ports string) error {
 	if isSocket := strings.HasPrefix(hosts, "/"); isSocket {
-		t.options = append(t.options, newOption("host", hosts))
+		name := "host"
+		if t.Sink == "mysql" {
+			name = "socket"
+		}
+		t.options = append(t.options, newOption(name, hosts))
 		hosts = ""
 	}
 	each := strings.Split(ports, ",")
 	for i, host := range strings.Split(hosts, ",") {
-		if isIPv6 := strings.Count(host, ":") > 1; isIPv6 {
+		if isBareIPv6 := strings.Count(host, ":") > 1 && host[0] != '['; isBareIPv6 {
 			host = "[" + host + "]"
 		}
-		if port := each[min(i, len(each)-1)]; port != "" {
+		if port := each[min(i, len(each)-1)]; port != "" && !portPart.MatchString(host) {
 			host += ":" + port
 		}
 		if !hostPart.MatchString(host) {

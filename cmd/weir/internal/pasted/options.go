@@ -7,9 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
-
-	"github.com/weir-agent/weir/internal/base/units"
 )
 
 // option is a parameter of an address.
@@ -82,7 +79,10 @@ func serverParameter(t *translation, o option) error {
 	isCustom := strings.Contains(o.name, ".")
 	isOfDriver := camelCase.MatchString(o.name) && !slices.Contains(serverCamelCase, strings.ToLower(o.name))
 	isVital := vital.MatchString(o.name) && !isCustom
-	if t.scheme.isJDBC || isOfDriver || isVital {
+	// Java and .NET pass no option on to the server, except that Npgsql sets the time zone.
+	isOfDriver = isOfDriver || t.scheme.isJDBC || t.isDotNet && !strings.EqualFold(o.name, "timezone")
+	isNoParameter := strings.Contains(o.name, "-")
+	if isOfDriver || isNoParameter || isVital {
 		return dropUnlessVital(t, o)
 	}
 	t.note("kept the option " + o.name + ": remove it from url if PostgreSQL does not know it")
@@ -129,29 +129,49 @@ func searchPath(t *translation, o option) error {
 }
 
 func targetServer(t *translation, o option) error {
-	if o.value != "primary" && o.value != "master" {
+	if !slices.Contains([]string{"primary", "master", "read-write", "readwrite"}, strings.ToLower(o.value)) {
 		return drop(t, o)
 	}
 	t.kept = append(t.kept, "target_session_attrs=read-write")
 	return nil
 }
 
-// timeout takes a duration like 5s, or a number of units.
-func timeout(key string, unit time.Duration) action {
+// renameLower is for an option whose values libpq spells in lower case, and .NET does not.
+func renameLower(name string) action {
 	return func(t *translation, o option) error {
-		d, err := time.ParseDuration(o.value)
-		if n, notNumber := strconv.ParseInt(o.value, 10, 32); notNumber == nil {
-			d, err = time.Duration(n)*unit, nil
-		}
-		if err != nil {
-			return errValue
-		}
-		if d <= 0 { // weir never waits forever
-			return drop(t, o)
-		}
-		t.Set(key, units.FormatDuration(d))
-		return nil
+		o.encoded = strings.ToLower(o.encoded)
+		return rename(name)(t, o)
 	}
+}
+
+// fallbackName applies only if the address names no application.
+func fallbackName(t *translation, o option) error {
+	if slices.ContainsFunc(t.options, func(other option) bool { return other.name == "application_name" }) {
+		return drop(t, o)
+	}
+	return rename("application_name")(t, o)
+}
+
+// requireAuth takes libpq's list of methods. Npgsql has other names for them.
+func requireAuth(t *translation, o option) error {
+	if t.isDotNet {
+		return errNoEquivalent
+	}
+	return rename("require_auth")(t, o)
+}
+
+// socketFile translates pg8000's path of a socket into libpq's directory and port.
+func socketFile(t *translation, o option) error {
+	dir, port, hasFile := strings.Cut(o.value, "/.s.PGSQL.")
+	if _, err := strconv.ParseUint(port, 10, 16); hasFile && err != nil || !strings.HasPrefix(dir, "/") {
+		return errValue
+	}
+	// The directories of Cloud SQL have colons, which are easier to read as they are.
+	t.kept = append(t.kept, "host="+strings.NewReplacer("%2F", "/", "%3A", ":").Replace(newOption("", dir).encoded))
+	if hasFile {
+		t.kept = append(t.kept, "port="+port)
+	}
+	return nil
 }
 
 func levelOf(value string) (level tlsLevel, isKnown bool) {

@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Destination is a translated address.
@@ -26,6 +28,10 @@ type Destination struct {
 	Notes, Warnings []string
 	// Resembles is the name that would select a better sink for an HTTP URL, or "".
 	Resembles string
+	// MayHidePassword is true if a part of the URL that stays in a setting could be a password. A warning says so.
+	MayHidePassword bool
+	// HasDriverOptions is true if the text has an option that only another client understands.
+	HasDriverOptions bool
 }
 
 // Setting is a key of the sink's section, with a string or a bool.
@@ -64,10 +70,12 @@ type translation struct {
 	region  string
 	kept    []string // the options that stay in the URL, as they were written
 	dropped []string // names
+	// isDotNet is true for a connection string of .NET, whose units differ from those of Java's options.
+	isDotNet bool
 }
 
 // Translate returns the settings for text. name is a type of sink, a preset of the HTTP sink, or empty if the text
-// selects the sink. The caller limits the size of text, and validates the settings.
+// selects the sink. The caller checks text with CheckPrintable, and validates the settings.
 func Translate(name, text string) (Destination, error) {
 	if name != "file" { // a path may look like anything
 		text = unwrap(text)
@@ -91,6 +99,30 @@ func Translate(name, text string) (Destination, error) {
 	}
 	t.takePassword()
 	return t.Destination, nil
+}
+
+// SinkOf returns the type of sink that text selects, or "".
+func SinkOf(text string) string { return schemeOf(unwrap(text)).sink }
+
+// IsPreset reports whether Translate knows name as a preset of the HTTP sink.
+func IsPreset(name string) bool { return slices.Contains(presets, name) }
+
+// CheckPrintable validates an address, or a setting that is made from one. Errors do not quote it, because it may
+// contain a secret.
+func CheckPrintable(url string, maxBytes int) error {
+	if len(url) > maxBytes {
+		return fmt.Errorf("the URL has %d bytes, and the limit is %d", len(url), maxBytes)
+	}
+	// Go and TOML quote printable text in the same way.
+	if !utf8.ValidString(url) || strings.ContainsFunc(url, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return errors.New("the URL has an invisible or invalid character: remove or percent-encode it")
+	}
+	return nil
+}
+
+func (t *translation) warnOfHiddenPassword() {
+	t.MayHidePassword = true
+	t.warn(mayHidePassword)
 }
 
 func (t *translation) note(text string) { t.Notes = append(t.Notes, text) }
@@ -134,8 +166,18 @@ func (t *translation) read(d dialect) error {
 		if err := d.actionFor(o.name)(t, o); err != nil {
 			return fmt.Errorf("the option %.40s %w: use %s", o.name, err, d.form)
 		}
+		t.HasDriverOptions = t.HasDriverOptions || !t.isNative(o)
 	}
 	return nil
+}
+
+// isNative reports whether the sink understands an option that has been applied, as it was written.
+func (t *translation) isNative(o option) bool {
+	written := o.name + "=" + o.encoded
+	isKept := slices.ContainsFunc(t.kept, func(pair string) bool { return strings.EqualFold(pair, written) })
+	libpqModes := slices.Collect(maps.Values(sslModes))
+	isLibpqMode := o.name == "sslmode" && (o.value == "" || slices.Contains(libpqModes, o.value))
+	return isKept || isLibpqMode || o.name == "user"
 }
 
 // placeholder matches what a provider's console or a template has in place of a password.
@@ -148,6 +190,6 @@ func (t *translation) takePassword() {
 		t.SecretKey = ""
 	}
 	if placeholder.MatchString(t.Secret) {
-		t.warn("the password looks like a placeholder: put the real one into its file")
+		t.warn("the password looks like a placeholder: replace it with the real one")
 	}
 }

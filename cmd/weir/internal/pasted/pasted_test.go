@@ -159,3 +159,46 @@ func FuzzNoPasswordIsShown(f *testing.F) {
 		}
 	})
 }
+
+func TestEachDriversOptionsMeanWhatItsManualSays(t *testing.T) {
+	const pg, my = "postgres url=postgres://db/a", "mysql url=mysql://db/a"
+	wantAll(t, [][2]string{
+		// Rails
+		{"postgres://db/a?pool=5&timeout=5000", pg},
+		{"postgres://db/a?timeout=5000&checkout_timeout=5&reaping_frequency=10", pg},
+		{"mysql2://db/a?pool=5&timeout=100", my},
+		// Python
+		{"postgres://db/a?timeout=20", pg + " connect_timeout=20s"},
+		{"clickhouse://db?connect_timeout=2.5&secure=yes", "clickhouse url=clickhouse://db connect_timeout=2.5s tls=true"},
+		{"postgresql+pg8000://u@/a?unix_sock=/sql/p:r:i/.s.PGSQL.5433", "postgres url=postgresql://u@/a?host=/sql/p:r:i&port=5433"},
+		{"postgres://u@/a?unix_sock=%2Fa%26b%2F.s.PGSQL.1", "postgres url=postgres://u@/a?host=/a%26b&port=1"},
+		{"postgres://u@/a?unix_sock=/a/.s.PGSQL.x", "refused"},
+		// .NET
+		{"postgres|Host=db;Database=a;Channel Binding=Require", pg + "?channel_binding=require"},
+		{"postgres|Host=db;Database=a;SSL Negotiation=Direct", pg + "?sslnegotiation=direct"},
+		{"postgres|Host=db;Database=a;Timeout=1000;Command Timeout=20", pg + " connect_timeout=16m40s timeout=20s"},
+		{"postgres|Host=db;Database=a;Keepalive=30;Enlist=false;maximum pool size=5;Timezone=UTC", pg + "?Timezone=UTC"},
+		{"postgres|Host=db;Database=a;Target Session Attributes=Primary", pg + "?target_session_attrs=read-write"},
+		{"postgres|Host=a:1,b;Port=2;Database=a", "postgres url=postgres://a:1,b:2/a"},
+		{"postgres|Host=db;Database=a;GSS Encryption Mode=Require", "refused"},
+		{"postgres|Host=db;Database=a;Require Auth=ScramSHA256", "refused"},
+		{"mysql|Server=db;Database=a;Connect Timeout=30", my + " connect_timeout=30s"},
+		{"mysql|Data Source=db;Initial Catalog=a;Default Command Timeout=20", my + " timeout=20s"},
+		{"mysql|Server=/run/my.sock;Database=a", "mysql url=mysql:///a?socket=%2Frun%2Fmy.sock"},
+		// Java
+		{"jdbc:postgresql://db/a?requireAuth=scram-sha-256", "postgres url=postgresql://db/a?require_auth=scram-sha-256"},
+		{"r2dbc:mysql://db/a?connectTimeout=PT3S", my + " connect_timeout=3s"},
+		// Node, Go and libpq
+		{"postgres://db/a?uselibpqcompat=true&sslmode=require", pg + "?sslmode=require"},
+		{"postgres://db/a?query_timeout=5000&x-migrations-table=m&pool_min_idle_conns=1", pg},
+		{"postgres://db/a?application_name=x&fallback_application_name=y", pg + "?application_name=x"},
+	})
+}
+
+func TestServersWithDifferentLoginsAreRefused(t *testing.T) {
+	wantAll(t, [][2]string{
+		{"nats://u:p@a,nats://token@b", "refused"},
+		{"kafka|a:9092,u:p@b:9092", "refused"},
+		{"nats://u:p@a,nats://u:p@b,nats://c", "nats url=nats://a,nats://b,nats://c subject=events username=u password_file<p"},
+	})
+}

@@ -11,6 +11,9 @@ import (
 const s3Form = "s3://bucket/prefix?region=NAME, or with --sink s3, https://server/bucket/prefix?region=NAME; the " +
 	"prefix and the region are optional"
 
+// ErrNoBucket is the error for a URL for S3 that names no bucket.
+var ErrNoBucket = errors.New("the URL for S3 has the form " + s3Form)
+
 // storageHosts match the host names of object stores. Their groups are the bucket, the server and the region.
 var storageHosts = []*regexp.Regexp{
 	storageHost(`s3(?:-fips)?(?:\.dualstack)?(?:[.-]([a-z]{2}(?:-[a-z]+)+-\d+))?\.amazonaws\.com(?:\.cn)?`),
@@ -54,8 +57,11 @@ func (t *translation) s3() error {
 	}
 	isConsole := strings.HasSuffix(host, "console.aws.amazon.com")
 	hasHalfALogin := (t.user == "") != (t.password == "")
-	if bucket == "" || isConsole || hasHalfALogin || strings.Contains(t.path, "#") {
+	if isConsole || hasHalfALogin || strings.Contains(t.path, "#") {
 		return errors.New("the URL for S3 has the form " + s3Form)
+	}
+	if bucket == "" {
+		return ErrNoBucket
 	}
 	t.Set("bucket", bucket)
 	if region = cmp.Or(t.region, region); region != "" {

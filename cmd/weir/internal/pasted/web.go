@@ -38,7 +38,7 @@ func (t *translation) parseWeb() (server, path, query string, err error) {
 		return "", "", "", errWebURL
 	}
 	if hasLateAt && strings.Contains(login+host, ":") {
-		t.warn(mayHidePassword)
+		t.warnOfHiddenPassword()
 	}
 	t.setLogin(login)
 	if t.user == "" && t.password != "" {
@@ -121,7 +121,16 @@ func resembles(address string) string {
 	if hasOTLPPort := u.Port() == "4317" || u.Port() == "4318"; hasOTLPPort && len(u.Path) <= 1 {
 		return "otlp"
 	}
-	return knownserver.Preset(u)
+	if preset := knownserver.Preset(u); preset != "" {
+		return preset
+	}
+	switch {
+	case strings.HasSuffix(u.Hostname(), ".clickhouse.cloud"):
+		return "clickhouse"
+	case strings.TrimSuffix(u.Path, "/") == "/otlp":
+		return "otlp"
+	}
+	return ""
 }
 
 func (t *translation) otlp() error {
