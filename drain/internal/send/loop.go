@@ -111,12 +111,6 @@ func (l *Loop) NoteRead() { l.worker.Activity.Reads.Step() }
 // Stopping reports whether a stop has begun.
 func (l *Loop) Stopping() bool { return l.stopping.Load() }
 
-// StopIsAsked is like Stopping, but is true even before the loop has noticed the stop.
-func (l *Loop) StopIsAsked() bool {
-	_, isAsked := tryReceive(l.stopAsked)
-	return isAsked || l.Stopping()
-}
-
 // Status is a snapshot of a loop.
 type Status struct {
 	Calls     int // in flight

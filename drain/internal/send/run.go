@@ -112,6 +112,12 @@ func (l *Loop) poll(next Next) (event func(), ok bool) {
 	return nil, ok
 }
 
+// StopIsAsked is like Stopping, but is true even before the loop has noticed the stop.
+func (l *Loop) StopIsAsked() bool {
+	_, isAsked := tryReceive(l.stopAsked)
+	return isAsked || l.Stopping()
+}
+
 func tryReceive[T any](from <-chan T) (value T, ok bool) {
 	select {
 	case value = <-from:
