@@ -38,6 +38,10 @@ func (e *Engine) applyPlan(plan *sinkplan.Plan) error {
 	e.storeRoster(plan.Roster)
 	for i := range plan.Sinks {
 		s := &plan.Sinks[i]
+		if s.TakesTargetOf != "" {
+			e.opts.Unlimited.Warn("a sink now has the target of another, but not its waiting records; that endpoint can "+
+				"miss records, and get others again", "sink", s.Name, "target_of", s.TakesTargetOf)
+		}
 		err := e.leaveLog(s)
 		if s.Origin != sinkplan.Renamed {
 			e.warnIfNotContinued(plan, s, err)

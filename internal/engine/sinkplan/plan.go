@@ -71,6 +71,9 @@ type Sink struct {
 	// Was is the name of the sink that it continues, or "".
 	Was   string
 	Doubt Doubt
+	// TakesTargetOf names another sink that had this sink's target, and has it no longer, as after a swap of names.
+	// The records that waited for that sink follow its name, so the target does not get them.
+	TakesTargetOf string
 	// Former has the cursors that continue, each with its finished ranges and its tally.
 	Former Cursors
 	// Cursor names the cursor from which the sink delivers in this run. It may be datadir.LogCursor.
@@ -121,6 +124,9 @@ func Make(stored Stored, configured []Configured) Plan {
 		s := Sink{Configured: c, Origin: Kept, Was: c.Name}
 		if !former[c.Name].exists() {
 			s.Origin, s.Was, s.Doubt = stored.findRename(c, fresh, gone)
+		}
+		if s.Origin != Renamed && s.Doubt == NoDoubt {
+			s.TakesTargetOf = stored.findFormerOwner(c, configured, former)
 		}
 		s.placeCursor(former[s.Was])
 		plan.Sinks = append(plan.Sinks, s)
@@ -201,6 +207,22 @@ func (st *Stored) findRename(c Configured, fresh []Configured, gone []string) (O
 		return Added, "", Unreadable
 	}
 	return Renamed, matches[0], NoDoubt
+}
+
+// findFormerOwner returns the stored sink that gives up the target which c gets, or "".
+func (st *Stored) findFormerOwner(c Configured, configured []Configured, former map[string]formerSink) string {
+	if c.Target == "" || st.Roster.Find(c.Name).Target == c.Target {
+		return ""
+	}
+	for _, entry := range st.Roster {
+		keepsTarget := slices.ContainsFunc(configured, func(other Configured) bool {
+			return other.Name == entry.Name && other.Target == entry.Target
+		})
+		if entry.Target == c.Target && former[entry.Name].exists() && !keepsTarget {
+			return entry.Name
+		}
+	}
+	return ""
 }
 
 // placeCursor decides from which cursor the sink delivers.

@@ -62,6 +62,7 @@ func describe(plan Plan) string {
 			}
 		}
 		addIf(s.Doubt != NoDoubt, [...]string{"", "(unknown)", "(ambiguous)", "(queue in use)", "(unreadable)"}[s.Doubt])
+		addIf(s.TakesTargetOf != "", "at the target of "+s.TakesTargetOf)
 		addIf(len(s.LeavesLog) > 0, "leaves the log")
 		addIf(s.ReturnsToLog, "returns to the log")
 		addIf(s.IsOnly && s.Cursor != "", "stays named")
@@ -103,6 +104,12 @@ func TestThePlanForEachKindOfChange(t *testing.T) {
 
 		{"a rename", "x=A z=B", "y=A z=B", nil, "y was x; z is kept"},
 		{"two renames", "x=A z=B", "v=B w=A", nil, "v was z; w was x"},
+		{"a swap of names", "x=A y=B", "y=A x=B", nil, "y is kept at the target of x; x is kept at the target of y"},
+		{
+			"a shift of names", "x=A y=B", "y=A z=B", nil,
+			"y is kept at the target of x; z is added at the target of y copies [y]; " + xEnds,
+		},
+		{"a second sink for one target", "x=A y=B", "x=A y=A", nil, "x is kept; y is kept"},
 		{"a rename beside a twin", "x=A z=A", "y=A z=A", nil, "y was x; z is kept"},
 		{"[sink] gets a name", "only=A", "y=A", nil, "y was default leaves the log"},
 		{"[sink] again", "x=A", "only=A", nil, "default was x returns to the log"},

@@ -12,7 +12,7 @@ import (
 
 // describeSinks says what becomes of each sink. It returns nothing if the sinks are those of the last run.
 func describeSinks(plan *sinkplan.Plan) (lines []string) {
-	isKept := func(s sinkplan.Sink) bool { return s.Origin == sinkplan.Kept }
+	isKept := func(s sinkplan.Sink) bool { return s.Origin == sinkplan.Kept && s.TakesTargetOf == "" }
 	isAdded := func(s sinkplan.Sink) bool { return s.Origin == sinkplan.Added }
 	allAre := func(is func(sinkplan.Sink) bool) bool {
 		return !slices.ContainsFunc(plan.Sinks, func(s sinkplan.Sink) bool { return !is(s) })
@@ -31,6 +31,11 @@ func describeSinks(plan *sinkplan.Plan) (lines []string) {
 		case sinkplan.Added:
 			lines = append(lines, fmt.Sprintf("sink %s is new, and starts where the slowest sink is%s", s.Name,
 				describeDoubt(s)))
+		}
+		if s.TakesTargetOf != "" {
+			lines = append(lines, fmt.Sprintf("sink %s gets the target that sink %s had, but not its waiting records. That "+
+				"endpoint can therefore miss records, and get others again. To move names between sinks, first give each "+
+				"an unused name, and restart weir", s.Name, s.TakesTargetOf))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(plan.Removed)) {

@@ -120,6 +120,14 @@ func TestARenamedSinkContinuesAndAnswersToItsOldName(t *testing.T) {
 	s.wantEachVersionOnce()
 }
 
+func TestTheCheckSaysThatWaitingRecordsDoNotFollowASwapOfNames(t *testing.T) {
+	s := newTwoSinks(t)
+	s.configure("b=picky", "a=healthy")
+	if out := output(t, "config", "check"); !strings.Contains(out, "sink b gets the target that sink a had") {
+		t.Errorf("config check says:\n%s", out)
+	}
+}
+
 func TestASinkIsRecognizedByTheTargetOfItsLastReload(t *testing.T) {
 	s := newTwoSinks(t)
 	stop := startDaemon(t)
