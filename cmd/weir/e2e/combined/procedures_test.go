@@ -192,6 +192,19 @@ func (h *history) rescue(*destination, int) {
 	h.start()
 }
 
+// noteRequeueOfRemovedSink tells the model of a fault of the previous release, if that is the one that runs.
+func (h *history) noteRequeueOfRemovedSink() {
+	if h.program != h.programs.previous {
+		return
+	}
+	for _, r := range h.model.records {
+		r.requeuedByPrevious = r.requeuedByPrevious || r.bad && r.handedOver
+	}
+	for _, sink := range h.model.sinks() {
+		h.suspendBalance(sink) // it counts such a record twice
+	}
+}
+
 // rollBack runs the previous release for a while, and upgrades again. Each must go on with the other's backlog.
 func (h *history) rollBack(d *destination, variant int) {
 	h.status()
