@@ -85,8 +85,17 @@ function bands(u) {
 	ctx.restore();
 }
 
+// shownPeriod returns the period of the charts. A history that is shorter than the chosen period would leave most of a
+// chart empty, so the period then begins with the history. It is never shorter than ten minutes.
+function shownPeriod() {
+	const now = Date.now() / 1000;
+	const chosenStart = now - hours * 3600;
+	const historyStart = past.at.length > 0 ? past.at[0] - step : now;
+	return { min: Math.max(chosenStart, Math.min(historyStart, now - 600)), max: now };
+}
+
 function draw() {
-	const now = Date.now() / 1000, range = { min: now - hours * 3600, max: now };
+	const range = shownPeriod();
 	for (const [id, c] of Object.entries(charts)) {
 		const data = [past.at, ...c.series.map(([name]) => past[name] || [])];
 		const box = $(id), width = box.clientWidth;
