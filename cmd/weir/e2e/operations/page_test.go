@@ -5,7 +5,6 @@ package operations
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -26,8 +25,6 @@ import (
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
-
-var shoot = flag.Bool("shoot", false, "write the screenshots of the live page into docs/img")
 
 // browser starts a headless Chromium. If there is none, the test is skipped, or fails in CI.
 func browser(t *testing.T) context.Context {
@@ -88,8 +85,6 @@ type view struct {
 	t   *testing.T
 	ctx context.Context
 	log fmt.Stringer // the daemon's
-	// images is the screenshot directory.
-	images string
 }
 
 func (v view) do(steps ...chromedp.Action[chromedp.Void]) {
@@ -140,28 +135,9 @@ func (v view) scheme(name string) {
 	}
 }
 
-// screenshot takes a screenshot if -shoot is set.
-func (v view) screenshot(name string) {
-	v.t.Helper()
-	if !*shoot {
-		return
-	}
-	png, err := chromedp.Run(v.ctx, chromedp.FullScreenshot(100))
-	if err == nil {
-		err = os.WriteFile(filepath.Join(v.images, name+".png"), png, 0o644)
-	}
-	if err != nil {
-		v.t.Fatal(err)
-	}
-}
-
 // TestPage checks that in each typical situation the page shows what is wrong, since when, and what
 // to do.
 func TestPage(t *testing.T) {
-	images, err := filepath.Abs(filepath.Join("..", "..", "..", "..", "docs", "img"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	chromium := browser(t)
 	for _, c := range []struct {
 		name   string
@@ -262,15 +238,12 @@ func TestPage(t *testing.T) {
 			if c.begin != nil {
 				c.begin(t, dir, end)
 			}
-			v := view{t, chromium, p.Log, images}
+			v := view{t: t, ctx: chromium, log: p.Log}
 			v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate("http://"+addr+"/"))
 			v.scheme("light")
 			v.until(`["accepted", "delivered", "space"].map(id => document.getElementById(id).className).join(" ") === "` + c.levels + `"`)
 			v.until(`document.body.textContent.includes("` + c.more + `")`)
 			v.until(`document.querySelectorAll("canvas").length === 6`)
-			if *shoot {
-				v.awaitRefreshes(14) // so that the charts include samples from this run
-			}
 			for id, want := range map[string]string{
 				"accepted": c.accepted, "delivered": c.delivered,
 				"space": c.space,
@@ -287,12 +260,8 @@ func TestPage(t *testing.T) {
 			}
 			v.until(`document.getElementById("balance").innerText.includes("/orders") &&
 				document.getElementById("balance").offsetTop < document.getElementById("rates").offsetTop`)
-			v.screenshot("page-" + c.name)
 			v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 			v.awaitRefreshes(1)
-			if c.name == "loss" {
-				v.screenshot("page-loss-phone")
-			}
 			if width := eval[int](v, "document.documentElement.scrollWidth"); width != 390 {
 				t.Errorf("on a phone the page is %d wide, want 390", width)
 			}
@@ -425,10 +394,6 @@ func TestAnotherPageReadsNothing(t *testing.T) {
 
 // TestBrokerPage checks a broker's page before and after its messages are consumed.
 func TestBrokerPage(t *testing.T) {
-	images, err := filepath.Abs(filepath.Join("..", "..", "..", "..", "docs", "img"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	chromium, dir := browser(t), t.TempDir()
 	weida := launchtest.Build(t, "cmd/weida")
 	t.Chdir(dir)
@@ -443,7 +408,7 @@ func TestBrokerPage(t *testing.T) {
 	}
 	page := regexp.MustCompile(`admin="?(127\.0\.0\.1:\d+)`)
 	log := p.AwaitText(p.Log, page.MatchString)
-	v := view{t, chromium, p.Log, images}
+	v := view{t: t, ctx: chromium, log: p.Log}
 	v.do(chromedp.EmulateViewport(1200, 500), chromedp.Navigate("http://"+page.FindStringSubmatch(log)[1]+"/"))
 	v.scheme("light")
 	v.until(`document.getElementById("processed").textContent.includes("Everything is processed")`)
