@@ -20,13 +20,21 @@ demo-fleet: build ## send records from three edges to a hub, directly and throug
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir -fleet $(BIN)/weida
 
 ##@ Generated files
-.PHONY: docs snapshots
+.PHONY: docs site pictures snapshots
 
 docs: ### regenerate the reference pages from the code
 	$(GO) test -vet=off -count=1 ./weida -run AliasesList -args -update-names
 	$(GO) run ./cmd/weir/internal/docgen -docs docs/reference
 	$(GO) run -tags cluster ./cmd/weida/internal/docgen -settings >docs/weida/broker-configuration.md
 	$(GO) run -tags cluster ./cmd/weida/internal/docgen >docs/weida/commands.md
+
+site: ### build the manual as a searchable website in dist/site (needs python3)
+	site/build dist/site
+	@echo "To read it at http://127.0.0.1:8000/, run: python3 -m http.server --bind 127.0.0.1 --directory dist/site"
+
+pictures: ### take the manual's pictures of the status pages from real runs (15 minutes; needs chromium)
+	$(GO) test -vet=off -count=1 -tags browser -timeout 30m -parallel 3 -run 'TestPictures|TestBrokerPage' \
+		./cmd/weir/e2e/operations -args -pictures $(CURDIR)/docs/img
 
 snapshots: ### record additions to the API, commands, settings, routes, JSON and metrics (docs/reference/compatibility.md)
 	SNAPSHOTS=record $(GO) test -vet=off -count=1 $(GUARDED)
