@@ -341,6 +341,8 @@ func TestOwnersPage(t *testing.T) {
 
 	p.Kill()
 	v.until(`document.getElementById("accepted").textContent.includes("is not responding")`)
+	v.until(`["accepted", "delivered", "space"].map(id => getComputedStyle(document.getElementById(id)).filter)
+		.join() === "none,grayscale(1),grayscale(1)"`)
 	if title := eval[string](v, "document.title"); title != "! weir" {
 		t.Errorf("title %q", title)
 	}

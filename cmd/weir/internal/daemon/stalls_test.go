@@ -253,13 +253,13 @@ func stallCases() map[string]stallCase {
 			r.hangDisk(vfstest.ReadAt)
 			r.senders.Go(requeue)
 		}},
-		"listener": {kind: stages.Listener, source: intake.Socket, condition: "source_unreachable", stop: func(r *stallRig) {
+		"listener": {stages.Listener, intake.Socket, "source_unreachable", func(r *stallRig) {
 			r.displace(r.settings.config().Socket.Path)
 		}},
 		"admin": {kind: stages.Listener, condition: "admin_unreachable", stop: func(r *stallRig) {
 			r.displace(r.settings.config().Admin.Socket)
 		}},
-		"secret": {kind: stages.Secret, source: intake.Weida, condition: "source_unreachable", stop: (*stallRig).hangSecrets},
+		"secret": {stages.Secret, intake.Weida, "source_unreachable", (*stallRig).hangSecrets},
 		"DLQ": {kind: stages.DLQWorker, condition: "dead_letters_stalled", stop: func(r *stallRig) {
 			requeue := r.makeDeadLetter()
 			r.stopAt.Store("read")
