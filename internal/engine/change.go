@@ -8,6 +8,7 @@ import (
 	"path"
 	"slices"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/fanout"
 	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/engine/datadir"
@@ -19,10 +20,28 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// This file gives the cursors and the DLQs the names that a sinkplan.Plan wants. It decides nothing itself.
+// This file gives the cursors and the DLQs the names that a sinkplan.Plan wants.
 //
 // Each step is synced before the next, and a cursor exists in its new place before it leaves the old one. So after a
 // crash, sinkplan.Make finds every sink whole under one of its names, and plans the steps that remain.
+
+// errNoRoomToRename means that a plan has failed before it has renamed or removed anything.
+var errNoRoomToRename = errors.New("no room for the cursor of a renamed sink")
+
+// changeSinks makes and applies the plan. weir must start on a full disk, even if it then cannot carry out a rename.
+func (e *Engine) changeSinks(stored sinkplan.Stored, configured []sinkplan.Configured) (sinkplan.Plan, error) {
+	plan := sinkplan.Make(stored, configured)
+	err := e.applyPlan(&plan)
+	if !errors.Is(err, errNoRoomToRename) {
+		return plan, err
+	}
+	e.opts.Unlimited.Warn("the disk is too full to carry a sink over to its new name; it counts as removed and added, "+
+		"so it may get some records again", "error", err)
+	stored.IsFull = true
+	plan = sinkplan.Make(stored, configured)
+	err = e.applyPlan(&plan)
+	return plan, err
+}
 
 // applyPlan ends with the named cursors open. No account is open yet.
 func (e *Engine) applyPlan(plan *sinkplan.Plan) error {
@@ -43,21 +62,32 @@ func (e *Engine) applyPlan(plan *sinkplan.Plan) error {
 				"miss records, and get others again", "sink", s.Name, "target_of", s.TakesTargetOf)
 		}
 		err := e.leaveLog(s)
-		if s.Origin != sinkplan.Renamed {
+		switch {
+		case s.Origin != sinkplan.Renamed:
 			e.warnIfNotContinued(plan, s, err)
+		case deadletter.IsNoSpace(err):
+			return fmt.Errorf("%w: %w", errNoRoomToRename, err)
+		case err != nil:
+			return renameError(s, err)
+		}
+	}
+	for i := range plan.Sinks {
+		s := &plan.Sinks[i]
+		if s.Origin != sinkplan.Renamed {
 			continue
 		}
-		if err == nil {
-			err = e.rename(s.Was, s.Name)
-		}
-		if err != nil {
-			return fmt.Errorf("rename sink %s to %s: %w; check the disk, and start again", s.Was, s.Name, err)
+		if err := e.rename(s.Was, s.Name); err != nil {
+			return renameError(s, err)
 		}
 		e.opts.Unlimited.Info("a sink was renamed; it keeps its cursor, balance and dead letters", "sink", s.Name,
 			"was", s.Was)
 	}
 	e.openConsumers(plan)
 	return nil
+}
+
+func renameError(s *sinkplan.Sink, err error) error {
+	return fmt.Errorf("rename sink %s to %s: %w; check the disk, and start again", s.Was, s.Name, err)
 }
 
 // storeRoster only logs a failure, because weir must start on a full disk.

@@ -3,6 +3,7 @@ package engine_test
 import (
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // aheadOfItsCursor stops a [sink] that has delivered records of one key while those of another are spilled or wait.
@@ -98,6 +100,20 @@ func TestAChangeOfSinksIsFinishedAfterAFaultAtEveryOperation(t *testing.T) {
 	failures := slices.Concat(powerCuts(), diskErrors())
 	for _, change := range append(changesOfSinks(), inParts) {
 		sweepPhase(t, change, testtier.Size(failures[:1], failures))
+	}
+}
+
+// An operator may well change the sinks while the disk is full, and weir must then start, as it always has.
+func TestEachKindOfChangeStartsOnAFullDisk(t *testing.T) {
+	for _, change := range changesOfSinks() {
+		t.Run(change.name, func(t *testing.T) {
+			simulate(t, 1, func(w *world) {
+				change.prepare(w)
+				w.inject(vfstest.Fault{Kinds: vfstest.WriteAt | vfstest.Preallocate, Err: syscall.ENOSPC, Sticky: true})
+				w.must(w.start())
+				w.settle()
+			})
+		})
 	}
 }
 

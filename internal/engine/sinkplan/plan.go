@@ -61,7 +61,7 @@ const (
 	TargetUnknown       // the last run stored no targets, as releases before 1.8.0 do not
 	Ambiguous           // several new sinks, or several that are gone, have that target
 	QueueInUse          // an earlier sink of the new name has left letters
-	Unreadable          // some cursors cannot be read
+	Unreadable          // some cursors cannot be read or stored
 )
 
 // Sink is the plan for one configured sink.
@@ -203,7 +203,7 @@ func (st *Stored) findRename(c Configured, fresh []Configured, gone []string) (O
 		return Added, "", Ambiguous
 	case st.Queues[c.Name].HasLetters:
 		return Added, "", QueueInUse
-	case st.IsPartial:
+	case st.IsPartial, st.IsFull:
 		return Added, "", Unreadable
 	}
 	return Renamed, matches[0], NoDoubt

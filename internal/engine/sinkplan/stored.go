@@ -19,6 +19,8 @@ type Stored struct {
 	Named map[string]Cursors
 	// IsPartial says that those lack the shards whose cursors could not be read.
 	IsPartial bool
+	// IsFull says that the disk has no room for a cursor, which a sink needs before it can be renamed.
+	IsFull bool
 	Queues    map[string]Queue // by the name of their sink
 	Roster    Roster
 }
