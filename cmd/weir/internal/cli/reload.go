@@ -42,6 +42,7 @@ func newReload(s streams) *cobra.Command {
 			fmt.Fprintf(s.out, "changed: %s\n", strings.Join(res.Changed, ", "))
 		} else if len(res.NeedRestart)+len(res.Secrets) == 0 {
 			fmt.Fprintln(s.out, "nothing to change in the configuration; any failed delivery is retried now")
+			fmt.Fprintln(s.err, "hint: if you have changed an environment variable, restart weir instead")
 		}
 		if len(res.Secrets) > 0 {
 			fmt.Fprintf(s.out, "applied the new secret in: %s\n", strings.Join(res.Secrets, ", "))
