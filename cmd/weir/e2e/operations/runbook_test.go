@@ -314,8 +314,8 @@ func TestRunbookProcedures(t *testing.T) {
 	}
 	testedElsewhere := []string{
 		"A hub does not take records", "A hub refuses an edge", // in ../fleet
-		"An order key is stuck", // in ../commands
-		"A stage is stalled",    // in ../../internal/daemon
+		"An order key is stuck",                    // in ../commands
+		"A stage is stalled", "Nobody can connect", // in ../../internal/daemon
 	}
 	withoutProcedure := []string{ // they diagnose, and link to other pages
 		"weir is down", "weir keeps restarting", "A source refuses senders", "The disk fails or is slow", "Tailed files",

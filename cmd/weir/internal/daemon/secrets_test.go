@@ -72,6 +72,17 @@ type rotation struct {
 	login func(*secrets) string
 }
 
+// urlsInFiles has the content of each sink's url_file.
+var urlsInFiles = map[string]string{
+	"sink.http":       "https://u:SECRET@ADDRESS/",
+	"sink.otlp":       "https://u:SECRET@ADDRESS",
+	"sink.kafka":      "kafka://u:SECRET@ADDRESS/t",
+	"sink.nats":       "tls://u:SECRET@ADDRESS",
+	"sink.postgres":   "postgres://u:SECRET@ADDRESS/d?sslmode=verify-full",
+	"sink.mysql":      "mysql://u:SECRET@ADDRESS/d",
+	"sink.clickhouse": "clickhouse://u:SECRET@ADDRESS/d",
+}
+
 func rotations() []rotation {
 	text := func(s *secrets) string { return s.text }
 	basic := func(s *secrets) string { return base64.StdEncoding.EncodeToString([]byte("u:" + s.text)) }
@@ -83,6 +94,7 @@ func rotations() []rotation {
 		oauth    = "oauth_token_url='http://TOKENS';oauth_client_id='u';oauth_client_secret_file='DIR/text';"
 		aws      = "aws_access_key='K';aws_secret_key_file='DIR/text';aws_session_token_file='DIR/text';"
 		https    = certs + "url='https://ADDRESS';"
+		urlFile  = certs + "url_file='DIR/url';"
 		nats     = certs + "url='tls://ADDRESS';subject='s';"
 		kafka    = certs + "brokers='ADDRESS';topic='t';"
 		s3       = "endpoint='https://ADDRESS';bucket='bucket';region='eu-west-1';access_key='K';ca_file='DIR/ca';"
@@ -116,6 +128,13 @@ func rotations() []rotation {
 		{"sink.postgres", certs + password + "url='postgres://u@ADDRESS/d?sslmode=verify-full'", greetPostgres, text},
 		{"sink.mysql", certs + password + "url='mysql://u@ADDRESS/d'", greetMySQL, text},
 		{"sink.clickhouse", certs + password + "url='clickhouse://u@ADDRESS/d'", greetTLS, text},
+		{"sink.http", urlFile, greetTLS, basic},
+		{"sink.otlp", urlFile + "protocol='http/protobuf'", greetTLS, basic},
+		{"sink.kafka", urlFile + "sasl='plain'", greetKafka, text},
+		{"sink.nats", urlFile + "subject='s'", greetNATS, text},
+		{"sink.postgres", urlFile, greetPostgres, text},
+		{"sink.mysql", urlFile, greetMySQL, text},
+		{"sink.clickhouse", urlFile, greetTLS, text},
 	}
 }
 
@@ -127,6 +146,8 @@ func TestEverySecretCanBeRotated(t *testing.T) {
 			name, inSection := strings.CutPrefix(v.Key, r.section+".")
 			return inSection && strings.Contains(";"+r.settings, ";"+name+"=")
 		})
+		// No server receives the secret key in this URL. The sink reads it as it reads secret_key_file.
+		rotated = rotated || v.Key == "sink.s3.url_file"
 		// A sender does not present this one: see TestSecretsRotateWithoutAReload.
 		rotated = rotated || v.Key == "source.http.signing_secret_file"
 		rotated = rotated || v.Key == "sink.http.signing_secret_file" // no server receives it; see webhooks_test.go
@@ -185,8 +206,15 @@ func (r rotation) testSink(t *testing.T, dir string, old, fresh *secrets) {
 		})
 	}
 	plain := func(conn net.Conn, _ *tls.Config) net.Conn { return conn }
+	address := server(r.greet)
+	mount := func(s *secrets) {
+		files := maps.Clone(s.files)
+		files["url"] = strings.NewReplacer("ADDRESS", address, "SECRET", s.text).Replace(urlsInFiles[r.section])
+		secrettest.Mount(t, dir, files)
+	}
+	mount(old)
 	cfg := r.load(t, map[string]string{"sink.type": strings.TrimPrefix(r.section, "sink.")},
-		strings.NewReplacer("ADDRESS", server(r.greet), "TOKENS", server(plain)))
+		strings.NewReplacer("ADDRESS", address, "TOKENS", server(plain)))
 	sink, err := cfg.Sink.Open()
 	if err != nil {
 		t.Fatal(err)
@@ -205,7 +233,7 @@ func (r rotation) testSink(t *testing.T, dir string, old, fresh *secrets) {
 	backoff := time.NewTicker(10 * time.Millisecond) // a sink makes one attempt, and leaves retries to the drain
 	defer backoff.Stop()
 	for _, s := range []*secrets{old, fresh} {
-		secrettest.Mount(t, dir, s.files)
+		mount(s)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		current.Store(&phase{s, cancel})
 		reason := ""
