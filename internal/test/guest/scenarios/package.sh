@@ -38,8 +38,11 @@ restart_units() {
 	for unit in weir.socket weir.service; do
 		check "$unit can be restarted" systemctl restart $unit
 		check "weir then takes a push" takes_push "$unit"
-		check "both units run" prints $'^active\nactive$' systemctl is-active weir.socket weir.service
+		check "both units run" eventually prints $'^active\nactive$' systemctl is-active weir.socket weir.service
 	done
+	systemctl stop weir.socket
+	check "weir keeps running without its socket" systemctl is-active weir.service
+	systemctl restart weir.socket weir.service
 	rm "$SOCKET"
 	check "the status names a socket file that was removed" eventually prints 'systemctl restart weir.socket' weir status
 	check "its remedy runs" systemctl restart weir.socket weir.service
