@@ -26,6 +26,12 @@ upgrade() {
 	check "an upgrade restarts weir" runs_installed weir /usr/bin/weir
 	check "and the broker" runs_installed weida-broker /usr/bin/weida
 	check "every record arrives that either release has acked" all_arrive /run/upgrade.acks
+	local old_version
+	old_version=$(dpkg-deb --field /share/old.deb Version)
+	if dpkg --compare-versions "$old_version" ge '1.7.0~'; then
+		check "an upgrade adds no wait for the network" not waits_for_network weir
+		return
+	fi
 	for unit in weir weir@app weida-broker; do
 		check "$unit still waits for the network" waits_for_network $unit
 	done
