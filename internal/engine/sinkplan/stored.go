@@ -21,8 +21,8 @@ type Stored struct {
 	IsPartial bool
 	// IsFull says that the disk has no room for a cursor, which a sink needs before it can be renamed.
 	IsFull bool
-	Queues    map[string]Queue // by the name of their sink
-	Roster    Roster
+	Queues map[string]Queue // by the name of their sink
+	Roster Roster
 }
 
 // Queue describes the directory of a DLQ.
