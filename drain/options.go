@@ -86,6 +86,7 @@ type Options struct {
 	// Observer receives event notifications.
 	Observer Observer
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	hosting
 }
 

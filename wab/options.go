@@ -86,6 +86,7 @@ type Options struct {
 	// Observer is notified of events.
 	Observer Observer
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	scheduling
 }
 

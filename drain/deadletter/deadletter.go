@@ -94,6 +94,7 @@ type Options struct {
 	// Now supplies the timestamps of files and groups; default time.Now.
 	Now func() time.Time
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	thresholds
 }
 

@@ -58,6 +58,7 @@ type Options struct {
 	// lost, and failed stores are retried.
 	Failed func(name string, shard int, err error)
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	scheduling
 }
 

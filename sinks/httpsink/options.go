@@ -122,6 +122,7 @@ type Options struct {
 	SigningHeader                       string
 	SigningScheme                       string
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
 

@@ -92,6 +92,7 @@ type Options struct {
 	OAuthExtensions string
 	TimeZone        string
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
 

@@ -83,6 +83,7 @@ type Options struct {
 
 	OrderedBatches bool
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
 

@@ -60,6 +60,7 @@ type Options struct {
 	AckTimeout     time.Duration
 	AcceptLoss     bool
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
 

@@ -51,6 +51,7 @@ type Options struct {
 	TimeField string
 	TimeZone  string
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
 

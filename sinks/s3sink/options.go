@@ -101,6 +101,7 @@ type Options struct {
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
 
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
 

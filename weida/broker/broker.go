@@ -208,7 +208,7 @@ func (b *Broker) Stats(path string) (QueueStats, bool) {
 	if s == nil {
 		return QueueStats{}, false
 	}
-	hung, deliveryStall := s.stalls()
+	deliveryStall, hung := s.stalls()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.q.Stats()

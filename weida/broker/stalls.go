@@ -79,8 +79,8 @@ func (s *queueServer) deadLetterWork() stages.Work {
 	return stages.Work{Waiting: len(s.dead) > 0, Finished: s.totals.DeadLettered}
 }
 
-// stalls returns the first stall that keeps producers waiting, and the first that only delays delivery.
-func (s *queueServer) stalls() (ofStore error, ofDelivery string) {
+// stalls returns the first stall that only delays delivery, and the first that keeps producers waiting.
+func (s *queueServer) stalls() (ofDelivery string, ofStore error) {
 	now := time.Now()
 	for _, stall := range s.stages.watch.Report(now).Stalls {
 		switch {
@@ -91,7 +91,7 @@ func (s *queueServer) stalls() (ofStore error, ofDelivery string) {
 			ofDelivery = describeStall(stall, now)
 		}
 	}
-	return ofStore, ofDelivery
+	return ofDelivery, ofStore
 }
 
 // stopsConfirms includes reads, because the goroutine that stores also reads the messages to deliver.
