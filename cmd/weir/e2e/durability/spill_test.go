@@ -93,12 +93,18 @@ func TestTheLimitOfASpillIsNamed(t *testing.T) {
 	r.run("status", 0, "drain.deadletter_max_bytes allows no more")
 }
 
+// replaceSink gives the sink another name and another URL for the same endpoint, so that weir sees no rename.
+func (r *spillRig) replaceSink() {
+	r.sinks[0].name = "successor"
+	r.sinks[0].path += "?version=2"
+}
+
 func TestSpilledRecordsStayBacklogAtTheirSuccessor(t *testing.T) {
 	t.Parallel()
 	r := newSpillRig(t, t.TempDir())
 	r.spillAll(importEvents)
 	r.stop()
-	r.sinks[0].name = "renamed"
+	r.replaceSink()
 	r.drain = "deadletter_max_bytes = '100KiB'\n"
 	r.start()
 	if b := r.status().Sinks[0].Balance; b.Waiting != importEvents || b.Parked > 0 {
@@ -138,7 +144,22 @@ func TestADeadLetterStillHoldsBackItsKeyAfterARename(t *testing.T) {
 	r.stickBusyKey()
 	r.sinks[0].name = "renamed"
 	r.configure()
+	r.run("config check", 0, "sink renamed is sink first under a new name")
+	r.releaseBusyKey()
+}
+
+func TestADeadLetterStillHoldsBackItsKeyAtASuccessor(t *testing.T) {
+	t.Parallel()
+	r := newSpillRig(t, t.TempDir())
+	r.stickBusyKey()
+	r.replaceSink()
+	r.configure()
 	r.run("config check", 0, "1 dead letters of sink first go to the sinks that take their source")
+	r.releaseBusyKey()
+}
+
+// releaseBusyKey starts the daemon, requeues the dead letter, and checks that no record has passed it.
+func (r *spillRig) releaseBusyKey() {
 	r.start()
 	r.Await("the stuck key, or its records", func() bool {
 		st := r.status()
