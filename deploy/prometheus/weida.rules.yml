@@ -39,9 +39,12 @@ groups:
           summary: "queue {{ $labels.queue }} cannot store messages"
           description: "The disk is full, failing or hung. Run weida queue list for the cause."
       - alert: WeidaDeliveryStalled
+        # After a start, the broker needs a minute to notice a stall again. The last part bridges that in a restart loop.
         expr: >-
-          (weida_queue_delivery_stalled
-          or (last_over_time(weida_queue_delivery_stalled[5m]) and on (job, instance) up == 0)) == 1
+          weida_queue_delivery_stalled == 1
+          or (last_over_time(weida_queue_delivery_stalled[5m]) == 1 and on (job, instance) up == 0)
+          or (max_over_time(weida_queue_delivery_stalled[5m]) == 1 and on (job, instance) (
+            changes(weida_start_time_seconds[1h]) > 1 and time() - weida_start_time_seconds < 120))
         for: 5m
         labels:
           severity: warning

@@ -63,6 +63,10 @@ func symptomsOf(alert string) []symptom {
 		"WeidaQueueNoQuorum":        {gauge("weida_queue_has_quorum", 1, 0)},
 		"WeidaQueueUnderReplicated": {gauge("weida_queue_replicas", 3, 3), gauge("weida_queue_current_replicas", 3, 2)},
 		"WeidaNodeUnreachable":      {gauge("weida_node_up", 1, 0)},
+		"WeidaDeliveryStalled":      {{name: "weida_queue_delivery_stalled", failing: 1, isRedetected: true}},
+		"WeidaMessagesOld": {
+			gauge("weida_queue_oldest_message_age_seconds", 0, 3600), gauge("weida_queue_consumers", 1, 1),
+		},
 		"WeidaNodeOvercommitted": {
 			gauge("weida_node_max_store_bytes", 10, 10), gauge("weida_node_reserved_bytes", 9, 11),
 		},
