@@ -541,6 +541,7 @@ type (
 	//   - Refuse tells the consumer that it gets no messages. It closes the link with REJECTED, which ends
 	//     all of the link's subscriptions. A Unix socket or a pipe does not carry the reason.
 	//   - Silent reports whether the consumer has stopped responding. changed is closed when that changes.
+	//   - TimedOut reports whether the link has ended because the consumer had stopped responding.
 	Consumer = session.Consumer
 	// Drops counts copies that were not delivered.
 	//
