@@ -276,7 +276,8 @@ func (p *Producer) troubled() error {
 func (p *Producer) awaitWork() bool {
 	for p.lifetime.Err() == nil {
 		p.mu.Lock()
-		work := len(p.queue) > 0 || len(p.pushes) > 0 || p.current != nil && p.current.due
+		batchIsDue := p.current != nil && p.current.due
+		work := len(p.queue) > 0 || len(p.pushes) > 0 || batchIsDue
 		p.mu.Unlock()
 		if work {
 			return true

@@ -124,7 +124,8 @@ func isFileName(name string) bool {
 	isExtension := end >= 0 && name[end] == '.'
 	isKnownWord := slices.Contains(strings.Fields(secretWords), last)
 	if isExtension {
-		return isKnownWord || last != "" && len(last) <= maxExtension && strings.Trim(last, letters) == ""
+		isShortWord := last != "" && len(last) <= maxExtension && strings.Trim(last, letters) == ""
+		return isKnownWord || isShortWord
 	}
 	return isKnownWord && strings.Trim(name, letters+"_-") == ""
 }

@@ -139,7 +139,8 @@ func isNamed(account *windows.SID) bool {
 		number := account.SubAuthority(uint32(account.SubAuthorityCount()) - 1)
 		return number == administrator || number == domainAdmins || number >= firstCreated
 	}
-	isService := text == localService || text == networkService || strings.HasPrefix(text, service) && text != allServices
+	isOneService := strings.HasPrefix(text, service) && text != allServices
+	isService := text == localService || text == networkService || isOneService
 	return isService || strings.HasPrefix(text, applicationPool) || strings.HasPrefix(text, entraID)
 }
 

@@ -80,7 +80,8 @@ func serverParameter(t *translation, o option) error {
 	isOfDriver := camelCase.MatchString(o.name) && !slices.Contains(serverCamelCase, strings.ToLower(o.name))
 	isVital := vital.MatchString(o.name) && !isCustom
 	// Java and .NET pass no option on to the server, except that Npgsql sets the time zone.
-	isOfDriver = isOfDriver || t.scheme.isJDBC || t.isDotNet && !strings.EqualFold(o.name, "timezone")
+	isOfDotNet := t.isDotNet && !strings.EqualFold(o.name, "timezone")
+	isOfDriver = isOfDriver || t.scheme.isJDBC || isOfDotNet
 	isNoParameter := strings.Contains(o.name, "-")
 	if isOfDriver || isNoParameter || isVital {
 		return dropUnlessVital(t, o)

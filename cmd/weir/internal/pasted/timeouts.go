@@ -40,7 +40,9 @@ const maxPlainSeconds = 300
 func plainTimeout(t *translation, o option) error {
 	n, err := strconv.Atoi(o.value)
 	hasPool := slices.ContainsFunc(t.options, func(other option) bool { return other.name == "pool" })
-	if isOfRails := err == nil && !t.isDotNet && (hasPool || n > maxPlainSeconds); isOfRails {
+	isNumberInURL := err == nil && !t.isDotNet
+	looksLikeRails := hasPool || n > maxPlainSeconds
+	if isNumberInURL && looksLikeRails {
 		return drop(t, o)
 	}
 	return timeout("connect_timeout", time.Second)(t, o)
