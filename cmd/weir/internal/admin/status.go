@@ -48,6 +48,7 @@ type Status struct {
 
 	Writers   Writers    `json:"writers"`
 	Retention *Retention `json:"retention,omitempty"` // nil if wab.retention is off
+	Handoff   *Handoff   `json:"handoff,omitempty"`   // nil without [handoff]
 	Replays   []Replay   `json:"replays,omitempty"`   // those that are running
 
 	Shards      []Shard     `json:"shards"`

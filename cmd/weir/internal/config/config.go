@@ -46,6 +46,7 @@ type Config struct {
 	Drain   Drain
 	Sink    Sink   // used if Sinks is empty
 	Sinks   []Sink // one for each [[sink]]; AllSinks returns those in use
+	Handoff Handoff
 	Admin   httpadmin.Settings
 	OTLP    string // URL to send metrics to; empty: none
 	Log     service.LogSettings
@@ -136,7 +137,7 @@ func (c *Config) Declare(s *setting.Set) {
 			"finish.").AtLeast(time.Second).Reloads()
 	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 0, "On SIGTERM, stop accepting records, read tailed "+
 		"files to their end, and deliver the backlog for at most this long. This adds to shutdown_timeout. 0: leave "+
-		"the backlog for the next start.").Reloads()
+		"the backlog for the next start. With [handoff], the default is 3s.").Reloads()
 	general.Bool("fail_if_undelivered", &c.FailIfUndelivered, "Exit with status 1 if records, dead letters or "+
 		"unread lines of tailed files are left at shutdown, or if a loss is not acknowledged. Records that "+
 		"an operator discarded do not count.").Reloads()
@@ -164,6 +165,9 @@ func (c *Config) Declare(s *setting.Set) {
 
 	c.Sink.Declare(s)
 	setting.Repeated(s, "sink", &c.Sinks)
+
+	c.Handoff.declare(s.Section("handoff", "Copies waiting records to an S3 bucket, so that another weir delivers "+
+		"them if this one loses its disk."))
 
 	admin := s.Section("admin", "The status page, metrics, and the socket for admin commands.")
 	c.Admin.Declare(admin, "127.0.0.1:9185", "the status page, status API, metrics and health checks")
@@ -340,11 +344,15 @@ func (c *Config) Check(l *setting.Loader) {
 	c.sinkTimeoutGiven = l.Origin("drain.sink_timeout") != ""
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
+	c.checkHandoff(l)
 }
 
 // PrintSample prints the request that each sink would send for a sample record.
 func (c *Config) PrintSample(w io.Writer) error {
 	if err := c.printSourceHints(w); err != nil {
+		return err
+	}
+	if err := c.printHandoff(w); err != nil {
 		return err
 	}
 	for _, s := range c.AllSinks() {

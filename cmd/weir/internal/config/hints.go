@@ -11,6 +11,7 @@ import (
 // and the status show them. Like surprises, they fail neither config check --strict nor status --check.
 func (c *Config) Hints(s *Sink) (all []string) {
 	all = append(c.freshFirstHints(s), c.timeoutHints(s)...)
+	all = append(all, c.handoffHints(s)...)
 	all = append(all, s.givenURL().Warnings...)
 	if drain := c.DrainOf(s); drain.TryOnArrival && (drain.OrderKey == "" || !s.oneByOne()) {
 		all = append(all, s.drainKey("try_on_arrival")+" has no effect: it needs order_key, and an HTTP sink with the "+

@@ -1,0 +1,162 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/pasted"
+	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/s3sink"
+)
+
+const (
+	// handoffDeliverBeforeExit is the default of deliver_before_exit with a hand-off. A healthy endpoint then gets
+	// the last records directly, and in their order.
+	handoffDeliverBeforeExit = 3 * time.Second
+	maxHandoffURLBytes       = 2048
+	// maxHandoffPrefixBytes leaves room for the names of a backlog and an object within S3's limit of 1024 bytes.
+	maxHandoffPrefixBytes = 512
+
+	handoffURLForm = "s3://BUCKET/PREFIX?region=NAME or https://SERVER/BUCKET/PREFIX"
+	// datedPrefix is what package pasted appends to the prefix of a sink.
+	datedPrefix = "{yyyy}/{mm}/{dd}/{hh}/"
+)
+
+// Handoff is the [handoff] section.
+type Handoff struct {
+	URL      string // empty: off
+	Interval time.Duration
+}
+
+// HandoffBucket is what handoff.url names.
+type HandoffBucket struct {
+	Name, Endpoint, Region string
+	PathStyle              bool
+	// Prefix is empty, or ends with a slash.
+	Prefix string
+}
+
+func (h *Handoff) declare(s *setting.Section) {
+	s.Text("url", &h.URL, "", "The bucket and the prefix that all weirs of one fleet share: "+handoffURLForm+
+		". Credentials come from the default AWS credential chain. Empty: no hand-off.").Address()
+	s.Time("interval", &h.Interval, 2*time.Second, "How long a record may wait for its sink before weir copies it to "+
+		"the bucket. A crash that takes the disk loses the records of up to two intervals.").
+		Between(100*time.Millisecond, time.Hour)
+}
+
+// IsOn reports whether the hand-off is configured.
+func (h *Handoff) IsOn() bool { return h.URL != "" }
+
+// Bucket parses the URL. Its errors never quote the URL, which may contain a password.
+func (h *Handoff) Bucket() (HandoffBucket, error) {
+	if err := pasted.CheckPrintable(h.URL, maxHandoffURLBytes); err != nil {
+		return HandoffBucket{}, err
+	}
+	errForm := errors.New("must have the form " + handoffURLForm)
+	if u, err := url.Parse(h.URL); err != nil || u.Host == "" {
+		return HandoffBucket{}, errForm
+	}
+	d, err := pasted.Translate("s3", h.URL)
+	if err != nil {
+		return HandoffBucket{}, errForm
+	}
+	if d.Secret != "" || d.Text("access_key") != "" || d.MayHidePassword {
+		return HandoffBucket{}, errors.New("contains credentials: remove them, and set AWS_ACCESS_KEY_ID and " +
+			"AWS_SECRET_ACCESS_KEY, or give weir a role")
+	}
+	b := HandoffBucket{
+		Name: d.Text("bucket"), Endpoint: d.Text("endpoint"), Region: d.Text("region"),
+		PathStyle: d.Text("path_style") == "true", Prefix: strings.TrimSuffix(d.Text("prefix"), datedPrefix),
+	}
+	if (s3sink.Options{Bucket: b.Name, Endpoint: b.Endpoint, Region: b.Region}).Check() != nil {
+		return HandoffBucket{}, fmt.Errorf("has an invalid bucket, server or region: it %w", errForm)
+	}
+	return b, checkHandoffPrefix(b.Prefix)
+}
+
+// checkHandoffPrefix allows only names that every server stores and lists as they are.
+func checkHandoffPrefix(prefix string) error {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.=/"
+	if len(prefix) > maxHandoffPrefixBytes {
+		return fmt.Errorf("has a prefix of %d bytes, and the limit is %d", len(prefix), maxHandoffPrefixBytes)
+	}
+	if strings.Trim(prefix, allowed) != "" {
+		return errors.New("has a prefix with other characters than letters, digits and - _ . = /")
+	}
+	for _, element := range []string{"//", "/./", "/../"} {
+		if strings.Contains("/"+prefix, element) {
+			return errors.New(`has a prefix with an empty, "." or ".." path element`)
+		}
+	}
+	return nil
+}
+
+// Target describes the bucket and the prefix, without secrets.
+func (b HandoffBucket) Target() string {
+	return strings.TrimSpace(setting.SafeAddress(b.Endpoint) + " s3://" + b.Name + "/" + b.Prefix)
+}
+
+// checkHandoff validates [handoff] against the sinks, and sets the defaults that follow from it.
+func (c *Config) checkHandoff(l *setting.Loader) {
+	if l.Origin("handoff.url") == "" { // An empty value turns it off on purpose.
+		l.Unused("handoff", "handoff.url", "without handoff.url: set that too, or remove the section")
+	}
+	if !c.Handoff.IsOn() {
+		return
+	}
+	l.If(!s3sink.Built, "handoff.url", "the hand-off was left out of this build of weir (build tag nos3): use the "+
+		"full build, or deliver through a hub")
+	_, err := c.Handoff.Bucket()
+	l.If(err != nil, "handoff.url", "%w", err)
+	if l.Origin("deliver_before_exit") == "" {
+		c.DeliverBeforeExit = handoffDeliverBeforeExit
+	}
+	loaders := l.Parts("sink")
+	if len(loaders) == 0 {
+		loaders = []*setting.Loader{l}
+	}
+	for i, s := range c.AllSinks() {
+		// A sink that nobody has chosen may still come from the daemon's flags, so it only gets a hint.
+		isLocal := slices.Contains([]string{"file", "discard"}, s.Type) && !s.Unchosen()
+		loaders[i].If(isLocal, "sink.type", "is %q, which cannot be used with [handoff], because the records of other "+
+			"weirs would end on this machine: choose a sink that delivers elsewhere, or remove handoff.url", s.Type)
+	}
+}
+
+// HandsOff reports whether the records of s are copied to the bucket, and other weirs' records adopted for s.
+func (c *Config) HandsOff(s *Sink) bool { return c.Handoff.IsOn() && !s.Unchosen() }
+
+// handoffHints warns of a sink that takes no part, and of a linger that makes records wait long enough to be copied.
+func (c *Config) handoffHints(s *Sink) []string {
+	if c.Handoff.IsOn() && !c.HandsOff(s) {
+		return []string{"[handoff] has no effect, because no sink is chosen: set sink.type or --sink-url"}
+	}
+	linger := c.DrainOf(s).Linger
+	if !c.HandsOff(s) || linger < c.Handoff.Interval {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s is %s, and handoff.interval is %s, so weir uploads records to the hand-off's bucket "+
+		"even while the endpoint is healthy: shorten the linger, or accept the cost of those requests",
+		s.drainKey("linger"), units.FormatDuration(linger), units.FormatDuration(c.Handoff.Interval))}
+}
+
+// printHandoff says what the hand-off does, and what it does not promise.
+func (c *Config) printHandoff(w io.Writer) error {
+	if !c.Handoff.IsOn() {
+		return nil
+	}
+	bucket, err := c.Handoff.Bucket()
+	if err != nil {
+		return fmt.Errorf("handoff.url: %w", err)
+	}
+	_, err = fmt.Fprintf(w, "handoff: records that wait for %s are copied to %s, and any weir with that URL may "+
+		"deliver them\nhandoff: there is no order between pods, not even between a pod and its replacement\n",
+		units.FormatDuration(c.Handoff.Interval), bucket.Target())
+	return err
+}
