@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 )
 
@@ -136,16 +137,6 @@ func inQuery(value string) (string, error) {
 	return strings.ReplaceAll(url.QueryEscape(value), "+", "%20"), nil
 }
 
-func inHeader(value string) (string, error) {
-	if !httpclient.ValidHeaderValue(value) {
-		return "", errors.New("has a line break or another control character, which a header cannot hold")
-	}
-	if strings.Trim(value, " \t") != value {
-		return "", errors.New("begins or ends with white space, which a header would lose")
-	}
-	return value, nil
-}
-
 // checkHeaderFields must follow checkHeaders, whose names it must not repeat.
 func (s *settings) checkHeaderFields(f *setting.Faults) {
 	const key = "header_fields"
@@ -229,7 +220,7 @@ func (a *attempt) fillParts(parts []urlPart, r *field.Record, escape func(string
 
 func (a *attempt) fillHeaders(header http.Header, r *field.Record) error {
 	for _, h := range a.sink.cfg.headerFields {
-		value, err := a.fill(h.value, r, inHeader)
+		value, err := a.fill(h.value, r, headerfields.CheckValue)
 		if err != nil {
 			return fmt.Errorf("%s.header_fields: %s: %w", section, h.name, err)
 		}

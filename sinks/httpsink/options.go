@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/httpsink/internal/preset"
 	"github.com/weir-agent/weir/sinks/internal/auth"
+	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -411,7 +412,7 @@ func (s *settings) checkHeaders(f *setting.Faults) {
 	if s.Compression != CompressionNone {
 		s.fixed["Content-Encoding"] = []string{s.Compression}
 	}
-	if name, _, _ := strings.Cut(s.ExpectHeader, ":"); s.ExpectHeader != "" && !validHeaderName(name) {
+	if name, _, _ := strings.Cut(s.ExpectHeader, ":"); s.ExpectHeader != "" && !headerfields.ValidName(name) {
 		f.Add("expect_header", "%q does not begin with a header name", s.ExpectHeader)
 	}
 	for name, value := range s.Headers {
@@ -436,7 +437,7 @@ func (s *settings) checkHeader(f *setting.Faults, key, name string) bool {
 	canonical := textproto.CanonicalMIMEHeaderKey(name)
 	_, set := s.fixed[canonical]
 	switch {
-	case !validHeaderName(name):
+	case !headerfields.ValidName(name):
 		f.Add(key, "%q is not a header name", name)
 	case reservedHeader(canonical), slices.Contains(s.signingHeaders(), canonical):
 		f.Add(key, "%s is set by the sink itself", name)
@@ -472,17 +473,6 @@ func (s *settings) checkPartial(f *setting.Faults) {
 	if s.BulkAction != BulkActionNone && (s.Format != FormatNDJSON || s.Partial != PartialBulk) {
 		f.Add("bulk_action", `needs format = "ndjson" and partial = "bulk"`)
 	}
-}
-
-// validHeaderName reports whether s is a token of RFC 9110, section 5.6.2.
-func validHeaderName(s string) bool {
-	for _, c := range []byte(s) {
-		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !letter && !strings.ContainsRune("!#$%&'*+-.^_`|~", rune(c)) {
-			return false
-		}
-	}
-	return s != ""
 }
 
 func parseStatusTable(in map[string]string, f *setting.Faults) httpclient.StatusTable {

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/record"
@@ -56,7 +57,7 @@ func (s *settings) checkSigning(f *setting.Faults) {
 	s.SigningHeader = textproto.CanonicalMIMEHeaderKey(s.SigningHeader)
 	isLogin := s.SigningHeader == "Authorization" && s.login().Authorizes()
 	switch {
-	case !validHeaderName(s.SigningHeader):
+	case !headerfields.ValidName(s.SigningHeader):
 		f.Add("signing_header", "is not a header name, like X-Hub-Signature-256")
 	case reservedHeader(s.SigningHeader), s.SigningHeader == "Host", isLogin:
 		f.Add("signing_header", "%s is set by the sink itself", s.SigningHeader)

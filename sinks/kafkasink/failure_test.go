@@ -41,7 +41,7 @@ func TestBroker(t *testing.T) {
 		"max pending":               testMaxPending, "close interrupts a dial": testCloseInterruptsDial,
 		"a large record among others": testLargeAmongOthers, "suite": testSuite,
 		"hostile payloads": testHostilePayloads, "slow link": testSlowLink, "OAuth": testOAuth,
-		"recovery": testRecovery,
+		"recovery": testRecovery, "header fields": testHeaderFields,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, b) })
 	}

@@ -17,6 +17,7 @@
 //	INVALID_RECORD without a key, as from a compacted topic      hold
 //	any other error that Kafka does not mark retriable           hold
 //	larger than batch_max_bytes                                  reject, isolated
+//	no usable value for one of header_fields                     reject, isolated
 //	MESSAGE_TOO_LARGE, RECORD_LIST_TOO_LARGE                     split; reject if sent alone
 //	INVALID_RECORD with a key                                    reject: drain finds the record
 //
@@ -35,6 +36,7 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/auth"
+	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -61,6 +63,9 @@ const (
 	// maxTopicBytes is the maximum length of a topic name.
 	maxTopicBytes = 249
 )
+
+// idHeader is IDHeader, which a build without the sink lacks.
+const idHeader = "weir-record-id"
 
 // section is the sink's section in the configuration file.
 const section = "sink.kafka"
@@ -92,6 +97,8 @@ type Options struct {
 	OAuthExtensions string
 	TimeZone        string
 
+	HeaderFields *map[string]string
+
 	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
@@ -110,6 +117,7 @@ func (o *Options) Declare(s *setting.Section) {
 		PartitionShard, PartitionID, PartitionSticky)
 	s.Text("key", &o.Key, "",
 		"Key of each Kafka record. It may use fields, like {id} or {.customer}. Empty: none.")
+	headerfields.Declare(s, &o.HeaderFields)
 	field.DeclareTime(s, &o.TimeField, &o.TimeZone)
 	s.Choice("compression", &o.Compression, "snappy, lz4, zstd, "+
 		"gzip or none.", "snappy", "lz4", "zstd", "gzip", "none")
@@ -165,6 +173,7 @@ func resolve(o Options) (Options, error) {
 	if key.ReadsRecord() && o.Partition == PartitionShard { // the records of a key belong in one partition
 		o.Partition = PartitionSticky
 	}
+	o.headers(f)
 	field.CheckTime(f, o.TimeField)
 	field.CheckZone(f, o.TimeZone)
 	f.If(o.TimeZone != "" && o.TimeField == "", "time_zone", "needs time_field")
@@ -172,6 +181,11 @@ func resolve(o Options) (Options, error) {
 	o.TLS = o.TLS || o.SASL == SASLMSKIAM
 	o.tlsFiles().Check(f)
 	return o, f.Err()
+}
+
+// headers returns the headers that come from fields, and adds their faults to f.
+func (o *Options) headers(f *setting.Faults) headerfields.List {
+	return headerfields.Parse(f, o.HeaderFields, func(name string) bool { return name == idHeader })
 }
 
 func (o *Options) checkTopic(f *setting.Faults) {

@@ -20,7 +20,8 @@ func TestTimestampIsAppendTime(t *testing.T) {
 	r := sinktest.BatchOf("a").Records[0]
 	r.Appended = time.Date(2026, 12, 1, 9, 11, 12, 0, time.UTC)
 	s := sinktest.Open(t, New, Options{Brokers: "127.0.0.1:1", Topic: "t"})
-	if got := s.recordsOf(sinks.Batch{Records: []record.Record{r}})[0].Timestamp; !got.Equal(r.Appended) {
+	records, _ := s.recordsOf(sinks.Batch{Records: []record.Record{r}})
+	if got := records[0].Timestamp; !got.Equal(r.Appended) {
 		t.Errorf("the timestamp is %v, want %v", got, r.Appended)
 	}
 }

@@ -5,6 +5,7 @@ package kafkasink
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -15,7 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -26,15 +29,21 @@ import (
 const Built = true
 
 // IDHeader is the header that carries the record id: "sha256:" and 64 hex digits.
-const IDHeader = "weir-record-id"
+const IDHeader = idHeader
 
-// maxOverheadBytes bounds the size of a single-record Kafka batch, excluding payload and key.
+// maxOverheadBytes bounds the size of a single-record Kafka batch, excluding payload, key and header_fields.
 const maxOverheadBytes = 256
+
+// maxHeaderOverheadBytes bounds the two lengths that precede a header's name and value.
+const maxHeaderOverheadBytes = 2 * binary.MaxVarintLen32
 
 var (
 	errAckTimeout = errors.New("timed out waiting for acks")
 	errTooLarge   = errors.New("the record is larger than sink.kafka.batch_max_bytes")
 )
+
+// recordFault says why a record cannot be sent to any broker.
+type recordFault struct{ error }
 
 // Sink is the Kafka sink. It is safe for concurrent use.
 type Sink struct {
@@ -42,6 +51,7 @@ type Sink struct {
 	opts       Options
 	fields     *field.Reader
 	topic, key field.Template
+	headers    headerfields.List
 	ctx        context.Context // canceled by Close
 	stop       context.CancelFunc
 	// pending counts the bytes of the batches in flight.
@@ -64,8 +74,9 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{opts: o, fields: field.NewReader(o.TimeField, o.TimeZone)}
-	s.topic, _ = field.Parse(o.Topic) // resolve has checked both
+	s.topic, _ = field.Parse(o.Topic) // resolve has checked these three
 	s.key, _ = field.Parse(o.Key)
+	s.headers = o.headers(new(setting.Faults))
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -101,14 +112,19 @@ func (s *Sink) Abilities() sinks.Abilities {
 
 // check implements sinks.Abilities.Check.
 func (s *Sink) check(_ context.Context, shard int, r *record.Record) string {
-	if s.isTooLarge(s.recordsOf(sinks.Batch{Shard: shard, Records: []record.Record{*r}})[0]) {
-		return errTooLarge.Error()
+	_, faults := s.recordsOf(sinks.Batch{Shard: shard, Records: []record.Record{*r}})
+	if faults[0] != nil {
+		return sinks.CleanReason(faults[0].Error())
 	}
 	return ""
 }
 
 func (s *Sink) isTooLarge(r *kgo.Record) bool {
-	return len(r.Key)+len(r.Value)+maxOverheadBytes > s.opts.BatchMaxBytes
+	size := len(r.Key) + len(r.Value) + maxOverheadBytes
+	for _, h := range r.Headers[1:] { // the first one is the id
+		size += len(h.Key) + len(h.Value) + maxHeaderOverheadBytes
+	}
+	return size > s.opts.BatchMaxBytes
 }
 
 // Deliver produces the records of b and waits for their acks. See sinks.Sink.
@@ -194,7 +210,7 @@ func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer,
 		}
 	}()
 	wait.Connect(func() { p.seedOnce.Do(func() { p.dropHangingSeeds(ctx) }) })
-	records := s.recordsOf(b)
+	records, faults := s.recordsOf(b)
 	missing, err := s.checkTopics(ctx, wait, p, records)
 	if err != nil {
 		return sinks.Same(len(b.Records), wait.Mark(outcomeOf(p.rootCause(ctx, err), s.opts.Key != "")))
@@ -206,8 +222,8 @@ func (s *Sink) attempt(ctx context.Context, wait *patience.Attempt, p *producer,
 			a.set(i, err)
 			continue
 		}
-		if s.isTooLarge(r) {
-			a.set(i, errTooLarge)
+		if faults[i] != nil {
+			a.set(i, recordFault{faults[i]})
 			continue
 		}
 		p.client.Produce(ctx, r, func(_ *kgo.Record, err error) {
@@ -253,8 +269,8 @@ func (s *Sink) outcomes(ctx context.Context, p *producer, errs []error) []sinks.
 	out := make([]sinks.Outcome, len(errs))
 	abort := false
 	for i, err := range errs {
-		if errors.Is(err, errTooLarge) {
-			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: err.Error()}
+		if _, isFault := errors.AsType[recordFault](err); isFault {
+			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())}
 			continue
 		}
 		if err != nil {
@@ -277,9 +293,10 @@ func shardHash(host string, shard int) int32 {
 }
 
 // recordsOf converts b to Kafka records without copying the payloads. It sets Partition to a hash,
-// which the partitioner reduces modulo the partition count.
-func (s *Sink) recordsOf(b sinks.Batch) []*kgo.Record {
-	all := make([]*kgo.Record, len(b.Records))
+// which the partitioner reduces modulo the partition count. A record that has a fault must not be sent.
+func (s *Sink) recordsOf(b sinks.Batch) (all []*kgo.Record, faults []error) {
+	all = make([]*kgo.Record, len(b.Records))
+	faults = make([]error, len(b.Records))
 	var hash int32
 	for i := range b.Records {
 		r := s.fields.Open(&b.Records[i], b.Shard)
@@ -300,9 +317,17 @@ func (s *Sink) recordsOf(b sinks.Batch) []*kgo.Record {
 		if s.opts.Key != "" {
 			k.Key = []byte(r.Name(s.key, nil))
 		}
+		err := s.headers.Fill(r, func(name, value string) {
+			k.Headers = append(k.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+		})
+		if err != nil {
+			faults[i] = fmt.Errorf("%s.%w", section, err)
+		} else if s.isTooLarge(k) {
+			faults[i] = errTooLarge
+		}
 		all[i] = k
 	}
-	return all
+	return all, faults
 }
 
 // results collects the produce result of each record in a batch.

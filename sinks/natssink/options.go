@@ -16,6 +16,7 @@
 //	no responders, and the stream lookup fails                   hold; retry after the first ack
 //	any other JetStream 4xx                                      hold
 //	larger than the server or the stream allows                  reject, isolated
+//	no usable value for one of header_fields                     reject, isolated
 //
 // The nonats build tag excludes the NATS client; New then returns an error.
 package natssink
@@ -29,6 +30,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
+	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -60,6 +62,8 @@ type Options struct {
 	AckTimeout     time.Duration
 	AcceptLoss     bool
 
+	HeaderFields *map[string]string
+
 	//lint:ignore U1000 Package hidden reaches it through a promoted method.
 	urlSecret
 }
@@ -75,6 +79,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("subject", &o.Subject, "", "Subject to publish to. It may use fields, like {host} or {.customer}, "+
 		"whose dots become _. Required.")
 	s.Text("stream", &o.Stream, "", "Stream that must store the records. Empty: any stream that matches the subject.")
+	headerfields.Declare(s, &o.HeaderFields)
 	s.Text("credentials_file", &o.CredentialsFile, "", "File with a JWT and its seed, as nsc writes it.")
 	s.Text("nkey_file", &o.NkeyFile, "", "File with the seed of an nkey.").NamesSecret()
 	setup.DeclareSecret(s, "token", "a token", &o.TokenFile, &o.TokenEnv)
@@ -131,6 +136,7 @@ func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
 	o.checkURL(f)
 	o.checkSubject(f)
+	o.headers(f)
 	o.checkLogin(f)
 	o.tls().Check(f)
 	if strings.ContainsAny(o.Stream, " \t\r\n.*>/\\") {
@@ -177,6 +183,17 @@ func (o *Options) checkSubject(f *setting.Faults) {
 		return
 	}
 	f.If(!validSubject(subject.With("x")), "subject", "%q must be a valid subject without wildcards", o.Subject)
+}
+
+// headers returns the headers that come from fields, and adds their faults to f.
+func (o *Options) headers(f *setting.Faults) headerfields.List {
+	return headerfields.Parse(f, o.HeaderFields, isReservedHeader)
+}
+
+// isReservedHeader reports whether a header is weir's or the server's. The server obeys headers that begin with
+// Nats-: with Nats-Rollup, for example, one record would purge the stream.
+func isReservedHeader(name string) bool {
+	return strings.HasPrefix(name, "nats-") || strings.EqualFold(name, AppendedHeader)
 }
 
 // validSubject reports whether s is a subject that can be published to.

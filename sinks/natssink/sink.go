@@ -5,6 +5,7 @@ package natssink
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -16,7 +17,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/internal/patience"
 	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/wab/record"
@@ -45,6 +48,7 @@ type Sink struct {
 	opts    Options
 	fields  *field.Reader
 	subject field.Template
+	headers headerfields.List
 	hints   hints
 	// publishOpts apply to every message. They disable the client's retries, because the drain
 	// retries.
@@ -78,6 +82,7 @@ func New(o Options) (*Sink, error) {
 		jetstream.WithRetryAttempts(0),
 		jetstream.WithStallWait(stallWait),
 	}}
+	s.headers = o.headers(new(setting.Faults)) // resolve has checked them
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
@@ -101,11 +106,23 @@ func (s *Sink) Close() error {
 
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
-	return sinks.Abilities{
+	able := sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched,
 		Timeout: s.opts.AckTimeout, Hints: s.hints.list, LogTo: s.hints.log.Store,
 	}
+	if len(s.headers) > 0 { // only the server can find any other fault in a record
+		able.Check = s.check
+	}
+	return able
+}
+
+// check implements sinks.Abilities.Check.
+func (s *Sink) check(_ context.Context, shard int, r *record.Record) string {
+	if _, err := s.message("", s.fields.Open(r, shard)); err != nil {
+		return sinks.CleanReason(err.Error())
+	}
+	return ""
 }
 
 // Deliver publishes the records of b and waits for their acks. See sinks.Sink.
@@ -162,7 +179,13 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	futures := make([]jetstream.PubAckFuture, len(b.Records))
 	out := make([]sinks.Outcome, len(b.Records))
 	for i := range b.Records {
-		if futures[i], err = s.publish(ctx, c, subjects[i], &b.Records[i]); err != nil {
+		m, err := s.message(subjects[i], s.fields.Open(&b.Records[i], b.Shard))
+		if err != nil {
+			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())}
+			continue
+		}
+		futures[i], err = s.publish(ctx, c, m)
+		if err != nil {
 			out[i] = outcomeOf(c.rootCause(ctx, err))
 		} else {
 			a.Answered() // beyond MaxPending, each publish has waited for an ack
@@ -194,8 +217,8 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	return a.MarkTimeouts(out)
 }
 
-// message converts r to a NATS message without copying the payload.
-func (s *Sink) message(subject string, r *record.Record) *nats.Msg {
+// message converts r to a NATS message without copying the payload. Its error is the reason to reject r.
+func (s *Sink) message(subject string, r *field.Record) (*nats.Msg, error) {
 	m := &nats.Msg{Subject: subject, Data: r.Payload, Header: nats.Header{
 		jetstream.MsgIDHeader: {r.ID.String()},
 		AppendedHeader:        {r.Appended.UTC().Format(time.RFC3339Nano)},
@@ -203,14 +226,15 @@ func (s *Sink) message(subject string, r *record.Record) *nats.Msg {
 	if s.opts.Stream != "" {
 		m.Header[jetstream.ExpectedStreamHeader] = []string{s.opts.Stream}
 	}
-	return m
+	err := s.headers.Fill(r, func(name, value string) { m.Header[name] = []string{value} })
+	if err != nil {
+		return nil, fmt.Errorf("%s.%w", section, err)
+	}
+	return m, nil
 }
 
 // publish sends one record. It blocks while MaxPending records are unacked.
-func (s *Sink) publish(
-	ctx context.Context, c *connection, subject string, r *record.Record,
-) (jetstream.PubAckFuture, error) {
-	m := s.message(subject, r)
+func (s *Sink) publish(ctx context.Context, c *connection, m *nats.Msg) (jetstream.PubAckFuture, error) {
 	for {
 		if err := ctx.Err(); err != nil {
 			return nil, err

@@ -111,11 +111,11 @@ func (s *Sink) fieldsOfLines(in *Source) field.Template {
 	return s.fields()
 }
 
-func templatesOfColumns(columns *map[string]string) []string {
-	if columns == nil {
+func templatesOfTable(table *map[string]string) []string {
+	if table == nil {
 		return nil
 	}
-	return slices.Collect(maps.Values(*columns))
+	return slices.Collect(maps.Values(*table))
 }
 
 // fields returns the fields in the sink's settings, and in more templates.
@@ -127,13 +127,13 @@ func (s *Sink) fields(more ...string) field.Template {
 		templates = slices.AppendSeq(templates, maps.Values(o.HeaderFields))
 		templates = append(templates, fieldInURL.FindAllString(o.URL, -1)...)
 	case *kafkasink.Options:
-		templates = []string{o.Topic, o.Key}
+		templates = append(templatesOfTable(o.HeaderFields), o.Topic, o.Key)
 	case *natssink.Options:
-		templates = []string{o.Subject}
+		templates = append(templatesOfTable(o.HeaderFields), o.Subject)
 	case *pgsink.Options:
-		templates = templatesOfColumns(o.Columns)
+		templates = templatesOfTable(o.Columns)
 	case *mysqlsink.Options:
-		templates = templatesOfColumns(o.Columns)
+		templates = templatesOfTable(o.Columns)
 	}
 	templates = slices.DeleteFunc(append(templates, more...), func(text string) bool {
 		_, err := field.Parse(text) // such a label is plain text, and the sink's Check reports any other setting
