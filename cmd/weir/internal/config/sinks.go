@@ -174,6 +174,8 @@ type Sink struct {
 	byType          map[string]openable
 
 	addedFieldsGiven bool // sink.http.added_fields is set
+	// isTypeUnknown is true if a URL was to select the type, and could not. The default type then does not apply.
+	isTypeUnknown bool
 }
 
 // The values of Sink.WhenFull.
@@ -411,7 +413,8 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 			continue
 		}
 		// Without a type the records would silently go elsewhere.
-		if origin := l.SectionOrigin("sink." + t.name); origin != "" && l.Origin("sink.type") == "" {
+		hasDefaultType := l.Origin("sink.type") == "" && !s.isTypeUnknown
+		if origin := l.SectionOrigin("sink." + t.name); origin != "" && hasDefaultType {
 			l.Warn(origin, "sink.type", fmt.Sprintf("is not set, so it defaults to the %s sink: set it to %q",
 				s.Type, t.name))
 		}

@@ -47,7 +47,7 @@ func (s *Sink) chooseAddress(l *setting.Loader, origin, address string) string {
 
 func (s *Sink) chooseURLEnv(l *setting.Loader, origin, name string) string {
 	if l.Origin("sink.type") == "" && l.Getenv(name) == "" {
-		l.Fault(origin, "sink.type", fmt.Errorf("is not set, and the variable %s, whose URL would select it, is empty "+
+		s.failToChooseType(l, origin, fmt.Errorf("is not set, and the variable %s, whose URL would select it, is empty "+
 			"or not set", setting.SafeName(name)))
 		return ""
 	}
@@ -57,7 +57,8 @@ func (s *Sink) chooseURLEnv(l *setting.Loader, origin, name string) string {
 func (s *Sink) chooseURLFile(l *setting.Loader, origin, name string) string {
 	address, err := givenurl.ReadFile(name)
 	if l.Origin("sink.type") == "" && err != nil {
-		l.Fault(origin, "sink.type", fmt.Errorf("is not set, and the URL that would select it cannot be read: %w", err))
+		s.isTypeUnknown = true
+		l.Fault(origin, "", fmt.Errorf("cannot read the sink's URL: %w", err))
 		return ""
 	}
 	return s.chooseURLKey(l, origin, address, givenurl.FileKey)
@@ -84,7 +85,7 @@ func (s *Sink) chooseType(l *setting.Loader, origin, address string) (t sinkType
 			name = pasted.SinkOf(strings.TrimSpace(address))
 		}
 		if name == "" {
-			l.Fault(origin, "sink.type", errors.New("is not set, and cannot be inferred from the address: "+
+			s.failToChooseType(l, origin, errors.New("is not set, and cannot be inferred from the address: "+
 				"pass --sink too"))
 			return sinkType{}, false
 		}
@@ -96,6 +97,12 @@ func (s *Sink) chooseType(l *setting.Loader, origin, address string) (t sinkType
 		}
 	}
 	return sinkType{}, false // the check of sink.type reports it
+}
+
+// failToChooseType reports that a URL was to select the type, and cannot.
+func (s *Sink) failToChooseType(l *setting.Loader, origin string, err error) {
+	s.isTypeUnknown = true
+	l.Fault(origin, "sink.type", err)
 }
 
 // checkOptions turns a URL from a variable or a file into the settings of s, whose type is t, and validates those.

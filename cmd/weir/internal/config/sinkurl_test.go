@@ -238,6 +238,21 @@ func TestAMissingURLFileStopsAStartButIsNoFault(t *testing.T) {
 	}
 }
 
+func TestAMissingURLIsNotBlamedOnTheSinkType(t *testing.T) {
+	for variable, want := range map[string]string{
+		"WEIR_SINK_URL_FILE=/missing/url": "WEIR_SINK_URL_FILE: cannot read the sink's URL: open /missing/url",
+		"WEIR_SINK_URL_ENV=MISSING":       "the variable MISSING",
+	} {
+		loaded := setting.Load(new(Config), setting.Source{Env: []string{variable, "WEIR_SINK_POSTGRES_TABLE=events"}})
+		if err := loaded.Err(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", variable, err, want)
+		}
+		if warnings := loaded.Warnings(); len(warnings) > 0 {
+			t.Errorf("%s: %q", variable, warnings)
+		}
+	}
+}
+
 func TestASinkIsRecognizedHoweverItsURLIsGiven(t *testing.T) {
 	for sink, address := range map[string]string{
 		"http": "https://u:PASSWORD@a/hooks/TOKEN0123456789abcdef", "postgres": "postgres://u:PASSWORD@TOKEN/db",
