@@ -1,6 +1,9 @@
 package weidasink
 
 import (
+	"cmp"
+	"context"
+	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/internal/messaging/steer"
@@ -9,11 +12,15 @@ import (
 // standbyReportEvery limits the reports to a receiver that has not got the latest batch.
 const standbyReportEvery = 10 * time.Second
 
+// lastReportTimeout limits how long Close waits for the receivers to take the last report.
+const lastReportTimeout = time.Second
+
 // backlogReport is the last figure that a receiver was sent.
 type backlogReport struct {
-	figure     uint64
-	sentAt     time.Time
-	isInFlight bool // in an empty batch
+	figure uint64
+	sentAt time.Time
+	// inFlight is closed when the empty batch that carries a report has ended. It is nil if there is none.
+	inFlight chan struct{}
 }
 
 // reportBacklog implements sinks.Abilities.Backlog. Each batch carries the figure. If none has carried the last
@@ -33,16 +40,54 @@ func (s *Sink) reportBacklog(records uint64) {
 	}
 }
 
+// reportLastBacklog tells every linked receiver the final figure, so that a hub knows whether this edge has left
+// records behind. It first waits for the reports in flight, because an older figure must not arrive later. The sink
+// must be marked as closed, so that no further report begins.
+func (s *Sink) reportLastBacklog() {
+	if s.backlog.Load() == 0 { // the owner of the sink reports no backlog
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.open, lastReportTimeout)
+	defer cancel()
+	var reports sync.WaitGroup
+	for link, earlier := range s.receivers.lastReports() {
+		reports.Go(func() {
+			select {
+			case <-earlier:
+				s.exchangeEmpty(ctx, question{link: link})
+			case <-ctx.Done():
+			}
+		})
+	}
+	reports.Wait()
+}
+
+// lastReports returns the usable links, each with a channel that is closed once it has no report in flight.
+func (all *receivers) lastReports() map[steer.Link]<-chan struct{} {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.observeLocked(time.Now())
+	idle := make(chan struct{})
+	close(idle)
+	links := map[steer.Link]<-chan struct{}{}
+	for _, r := range all.listed {
+		if r.isUsable() {
+			links[r.link] = cmp.Or(r.report.inFlight, idle)
+		}
+	}
+	return links
+}
+
 // dueReports returns the links over which to report the backlog. Each must be passed to reported.
 func (all *receivers) dueReports(figure uint64, now time.Time) (due []steer.Link) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	all.observeLocked(now)
 	for _, r := range all.listed {
-		isIdle := r.isUsable() && r.inFlight == 0 && !r.report.isInFlight
+		isIdle := r.isUsable() && r.inFlight == 0 && r.report.inFlight == nil
 		mayBeTold := all.latest == nil || all.latest == r || now.Sub(r.report.sentAt) >= standbyReportEvery
 		if isIdle && mayBeTold && r.report.figure != figure {
-			r.report.isInFlight = true
+			r.report.inFlight = make(chan struct{})
 			due = append(due, r.link)
 		}
 	}
@@ -52,7 +97,9 @@ func (all *receivers) dueReports(figure uint64, now time.Time) (due []steer.Link
 func (all *receivers) reported(link steer.Link) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	all.byURL[link.URL].report.isInFlight = false
+	report := &all.byURL[link.URL].report
+	close(report.inFlight)
+	report.inFlight = nil
 }
 
 // told notes the figure in a request over link.

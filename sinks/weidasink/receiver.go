@@ -116,6 +116,7 @@ func (r *receiver) observe(up []steer.Link, now time.Time) {
 
 func (r *receiver) adopt(link steer.Link) {
 	r.link = link
+	r.report.figure = 0 // the hub may have restarted, or have forgotten this edge
 	r.dial = dialBackoff{}
 	r.hasAnswered = false
 	r.isLeaving = false

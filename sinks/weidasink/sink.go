@@ -189,11 +189,16 @@ func (s *Sink) Fallback() string {
 		"firewall blocks UDP"
 }
 
-// Close closes the link, so a Deliver in progress returns Retry. It may be called more than once.
+// Close closes the link, so a Deliver in progress returns Retry. If the sink was told its backlog, Close first reports
+// the last figure, which takes at most a second. It may be called more than once.
 func (s *Sink) Close() error {
 	s.mu.Lock()
+	wasClosed := s.closed
 	s.closed = true
 	s.mu.Unlock()
+	if !wasClosed {
+		s.reportLastBacklog()
+	}
 	s.cancel()
 	err := s.rt.Shutdown()
 	s.background.Wait()

@@ -21,6 +21,10 @@ const (
 // byCA stands in an entry for any key that the CA has certified under the entry's name.
 const byCA = "ca"
 
+// shared says in an entry that several machines use the key on purpose. It is no right, so an entry that has only
+// this word keeps the default rights.
+const shared = "shared"
+
 // Help describes the entries, for the setting that lists them.
 const Help = `Each entry is "NAME KEY RIGHT…", like "edge-17 sha256:… publish". KEY is a fingerprint, or ca for a ` +
 	`certificate with that common name. The rights are optional. They are publish and consume, which a suffix ` +
@@ -28,8 +32,9 @@ const Help = `Each entry is "NAME KEY RIGHT…", like "edge-17 sha256:… publis
 
 // entry is one line of the table. Without rights, the defaults of the queue or hub apply.
 type entry struct {
-	name   string
-	rights []string
+	name     string
+	rights   []string
+	isShared bool
 }
 
 func (e entry) may(right, path string) bool {
@@ -67,7 +72,8 @@ func (all entries) add(line string) error {
 	if len(words) < 2 || words[0] == "" {
 		return errors.New(`write a name and a key, like "edge-17 sha256:…"`)
 	}
-	e := entry{name: words[0], rights: words[2:]}
+	e := entry{name: words[0], isShared: slices.Contains(words[2:], shared)}
+	e.rights = slices.DeleteFunc(words[2:], func(word string) bool { return word == shared })
 	if !uplink.IsName(e.name) {
 		return fmt.Errorf("a name is plain text of at most %d bytes", uplink.MaxNameBytes)
 	}
@@ -76,7 +82,8 @@ func (all entries) add(line string) error {
 			return errors.New("the key must be the second word: put a name with spaces in single quotes")
 		}
 		if !isRight(word) {
-			return fmt.Errorf("%.40q is no right: use publish, consume, publish:/PATH, consume:/PATH or none", word)
+			return fmt.Errorf("%.40q is no right: use publish, consume, publish:/PATH, consume:/PATH or none, or shared "+
+				"for a key of several machines", word)
 		}
 	}
 	if words[1] == byCA {

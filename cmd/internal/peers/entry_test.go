@@ -39,3 +39,20 @@ func TestANameInQuotesMayHaveSpaces(t *testing.T) {
 		}
 	}
 }
+
+// An entry with any right loses the default rights, so shared must not count as one.
+func TestSharedIsNoRight(t *testing.T) {
+	all, err := parse([]string{"a ca shared", "b ca shared consume", "shared ca"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e := all.byName["a"]; !e.isShared || len(e.rights) != 0 {
+		t.Errorf("a has the entry %+v", e)
+	}
+	if e := all.byName["b"]; !e.isShared || !e.may(Consume, "/") || e.may(Publish, "/") {
+		t.Errorf("b has the entry %+v", e)
+	}
+	if e := all.byName["shared"]; e.isShared {
+		t.Errorf("a name counts as the word: %+v", e)
+	}
+}

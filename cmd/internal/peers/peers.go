@@ -234,7 +234,8 @@ func (t *Table) linkedLocked() map[weida.Fingerprint]entry {
 func (t *Table) entryLocked(key weida.Fingerprint) (e entry, admitted bool) {
 	e, admitted = t.rules.byKey[key]
 	if c, isCertified := t.certified[key]; isCertified && !admitted {
-		e = entry{name: c.name, rights: t.rules.byName[c.name].rights}
+		e = t.rules.byName[c.name]
+		e.name = c.name
 		admitted = true
 	}
 	if slices.Contains(e.rights, none) {
@@ -250,6 +251,15 @@ func (t *Table) Name(peer weida.PeerIdentity) string {
 	key, _ := peer.Fingerprint()
 	e, _ := t.entryLocked(key)
 	return cmp.Or(e.name, peer.String())
+}
+
+// IsShared reports whether the peer's entry says that several machines use its key on purpose.
+func (t *Table) IsShared(peer weida.PeerIdentity) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	key, _ := peer.Fingerprint()
+	e, _ := t.entryLocked(key)
+	return e.isShared
 }
 
 // Names returns the names of the entries that admit a peer. A name may be there twice.

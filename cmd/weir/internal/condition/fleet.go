@@ -44,7 +44,8 @@ func (j *judge) sharedKeys(hub admin.Hub) {
 		Name: "key_shared", Level: admin.Warn, Source: hub.Source,
 		Fact: fmt.Sprintf("%d machines share the key of %q, including %s.", len(first.Addresses), first.Name, addresses),
 		Remedy: "Their records arrive, but under one name. On all but one, remove the directory identity from the " +
-			"data directory, restart weir, and authorize the new key",
+			"data directory, restart weir, and authorize the new key. If they share it on purpose, add the word " +
+			"shared to the key's entry in source.weida.peers, and run: weir reload",
 	})
 }
 

@@ -76,6 +76,9 @@ func (sd *shutdown) stop(limit context.Context, drained <-chan error) (left rema
 			sd.log.Warn("cannot send the final metrics", "error", err)
 		}
 	}
+	for _, v := range sd.sinks.deliveries { // an edge's sink passes the figure to its hub as it closes
+		v.tellBacklog(uint64(v.Undelivered().ToSend()))
+	}
 	closed := make(chan error, 1)
 	go func() { closed <- sd.release() }()
 	select {

@@ -121,7 +121,10 @@ var series = []seriesDef{
 	{"weir_acked_records_total", "Records that were acked to their producers.", nil},
 	{"weir_failed_records_total", "Records in accepted frames that were not acked.", nil},
 	{"weir_ingest_memory_bytes", "Memory used by producers' frames.", nil},
-	{"weir_hub_edges", "Edges that have connected since the hub started, or that have an entry in peers.", []string{"source"}},
+	{
+		"weir_hub_edges", "Edges that are connected, have an entry in peers, or have left without reporting a backlog of 0.",
+		[]string{"source"},
+	},
 	{"weir_hub_edges_connected", "Edges that have a connection to the hub.", []string{"source"}},
 	{"weir_hub_edge_backlog_records", "Sum of the backlogs that the edges reported last.", []string{"source"}},
 	{"weir_followed_files", "Files that are tailed, or still being read after their rotation.", nil},

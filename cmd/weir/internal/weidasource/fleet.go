@@ -97,7 +97,15 @@ func (f *fleet) stored(records []uplink.Record, refused uplink.Refusals, now tim
 	return n
 }
 
-// Fleet returns the edges that were heard or have an entry, sorted by name.
+// hasLeftNothing reports whether an edge without a link had a backlog of 0 when it was last heard. One that was heard
+// after linksAt, when the links were listed, may have just connected.
+func (e *Edge) hasLeftNothing(linksAt time.Time) bool {
+	isEmpty := e.Backlog != nil && *e.Backlog == 0
+	return isEmpty && e.LastContact.Before(linksAt)
+}
+
+// Fleet returns the edges that were heard or have an entry, sorted by name. It forgets an edge without an entry that
+// has left with a backlog of 0, because an autoscaled fleet replaces its machines all the time.
 func (s *Source) Fleet() []Edge {
 	now := time.Now()
 	all := map[string]Edge{}
@@ -116,6 +124,11 @@ func (s *Source) Fleet() []Edge {
 		s.fleet.contactLocked(name, now) // a link ends once its keep-alives stop
 	}
 	for name, heard := range s.fleet.edges {
+		_, isListed := all[name]
+		if !isListed && !connected[name] && heard.hasLeftNothing(now) {
+			delete(s.fleet.edges, name)
+			continue
+		}
 		e := *heard
 		e.Connected = connected[name]
 		e.Rate = e.rateAt(now)

@@ -33,7 +33,8 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Texts("web_listen", &o.WebListen, nil,
 		"TCP addresses for edges whose network blocks UDP. They may be the same as listen.")
 	s.Text("path", &o.Path, PlainPath, "Path component of the hub's URL.")
-	s.Texts("peers", &o.Peers, nil, "The edges that are authorized to send. "+peers.Help).Reloads()
+	s.Texts("peers", &o.Peers, nil, "The edges that are authorized to send. "+peers.Help+" The word shared says that "+
+		"several machines use the key on purpose.").Reloads()
 	s.Text("ca_file", &o.CAFile, "", "PEM file of the CAs whose certificates authorize an edge without an entry in "+
 		"peers. The certificate's common name becomes the peer name.").Reloads()
 	s.Bool("anybody", &o.Anybody, "Authorize every client that can reach the address, whatever its key.").Reloads()

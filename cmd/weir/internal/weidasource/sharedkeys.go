@@ -78,10 +78,13 @@ func (k *sharedKeys) liveLocked(links []*weida.ConnectionStats, before map[overl
 	return addresses
 }
 
-// SharedKeys returns the keys that several machines use, sorted by name. It needs two calls to find one, with a
-// keep-alive of each machine between them.
+// SharedKeys returns the keys that several machines use although no entry says so, sorted by name. It needs two calls
+// to find one, with a keep-alive of each machine between them.
 func (s *Source) SharedKeys() (all []SharedKey) {
 	for peer, addresses := range s.sharedKeys.find(s.runtime.Connections()) {
+		if s.peers.IsShared(peer) {
+			continue
+		}
 		all = append(all, SharedKey{Key: peer.String(), Name: s.peers.Name(peer), Addresses: addresses})
 	}
 	slices.SortFunc(all, func(a, b SharedKey) int { return cmp.Compare(a.Name, b.Name) })

@@ -1,0 +1,97 @@
+package fleet
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+)
+
+// certifiedHub starts a hub that authorizes what the CA has certified.
+func (f *testFleet) certifiedHub(peers string) *launch.Node {
+	f.certify("ca.pem", "ca", 500)
+	return f.weir(weirtest.Binary(f.t), fmt.Sprintf("[source.weida]\nlisten = ['127.0.0.1:0']\nca_file = %q\npeers = %s\n",
+		f.at("ca.pem"), peers))
+}
+
+// pod starts an edge with a certificate for name. Edges of one name share their key.
+func (f *testFleet) pod(hub *launch.Node, name string) *launch.Node {
+	f.certify(fmt.Sprintf("%d/d/identity/identity.pem", len(f.nodes)), name, 100)
+	return f.weir(weirtest.Binary(f.t), launch.EdgeSettings(f.url(hub))+"keep_alive = '100ms'\n")
+}
+
+func TestAHubKeepsOnlyTheDepartedEdgesThatMatter(t *testing.T) {
+	f := newTestFleet(t)
+	hub := f.certifiedHub("['listed ca']")
+	var edges []*launch.Node
+	for _, name := range []string{"done", "listed", "undelivered"} {
+		edge := f.pod(hub, name)
+		edges = append(edges, edge)
+		f.run(edge, "", "drain", "pause")
+		f.run(edge, "a\nb\n", "push")
+	}
+	launchtest.Until(t, "the backlog of each edge", func() bool {
+		_, backlog := f.status(hub).Hubs[0].Totals()
+		return backlog == 6
+	})
+
+	// Each edge stops right after its backlog has changed, so only the report at its exit has the new figure.
+	for _, edge := range edges[:2] {
+		f.run(edge, "", "drain", "resume")
+		f.settle(edge)
+		f.must(edge.Stop())
+	}
+	f.run(edges[2], "c\n", "push")
+	f.must(edges[2].Stop())
+
+	var left admin.Hub
+	launchtest.Until(t, "the end of the links", func() bool {
+		left = f.status(hub).Hubs[0]
+		connected, _ := left.Totals()
+		return connected == 0
+	})
+	backlogs := map[string]uint64{}
+	for _, e := range left.Edges {
+		backlogs[e.Name] = *e.Backlog
+	}
+	if got, want := fmt.Sprint(backlogs), "map[listed:0 undelivered:3]"; got != want {
+		t.Errorf("the hub lists %s, want %s", got, want)
+	}
+	response, err := hub.Admin().Client().Get("http://weir/metrics")
+	f.must(err)
+	defer response.Body.Close()
+	metrics, err := io.ReadAll(response.Body)
+	f.must(err)
+	for _, want := range []string{`weir_hub_edges{source="weida"} 2`, `weir_hub_edge_backlog_records{source="weida"} 3`} {
+		if !strings.Contains(string(metrics), want+"\n") {
+			t.Errorf("the metrics lack %s", want)
+		}
+	}
+}
+
+// The key of the other pods shows that the hub has had the time to notice.
+func TestAKeyThatIsSharedOnPurposeRaisesNoWarning(t *testing.T) {
+	f := newTestFleet(t)
+	hub := f.certifiedHub("['deployment ca shared']")
+	first := f.pod(hub, "deployment")
+	f.pod(hub, "deployment")
+	f.pod(hub, "image")
+	f.pod(hub, "image")
+	f.awaitCondition(hub, "key_shared", `share the key of "image"`)
+	if keys := f.status(hub).Hubs[0].SharedKeys; len(keys) != 1 {
+		t.Errorf("the hub reports %+v", keys)
+	}
+	f.run(first, "a\n", "push")
+	f.settle(first)
+
+	// This follows the condition's advice.
+	settings := strings.Replace(f.read("0/config.toml"), "shared'", "shared', 'image ca shared'", 1)
+	weirtest.WriteFile(t, f.at("0/config.toml"), settings)
+	f.run(hub, "", "reload")
+	f.awaitGoodFleet(hub, 2)
+}
