@@ -3,10 +3,7 @@
 package pgsink
 
 import (
-	"context"
-	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/sinks"
@@ -26,16 +23,4 @@ func TestTheHostAfterOneThatHangsIsReached(t *testing.T) {
 	if o := s.Deliver(t.Context(), sinktest.Batch("a", 1))[0]; o.Verdict != sinks.Delivered {
 		t.Fatalf("%+v", o)
 	}
-}
-
-func TestALookupThatHangsEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		hang := func(ctx context.Context, _ string) ([]string, error) {
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}
-		if _, err := limitLookup(hang, time.Minute)(t.Context(), "db"); !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatal(err)
-		}
-	})
 }

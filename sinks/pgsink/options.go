@@ -25,11 +25,11 @@ package pgsink
 
 import (
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/pgurl"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -142,7 +142,8 @@ func resolve(o Options) (Options, error) {
 	f := setting.Complete(section, &o)
 	sqlsink.Dialect{
 		Section: section, Schemes: []string{"postgres", "postgresql"}, Qualifier: "schema", MaxNameBytes: maxNameBytes,
-		ParseURL: parseURL, CheckURL: checkURL,
+		ParseURL: pgurl.Parse,
+		CheckURL: func(f *setting.Faults, u *url.URL) { pgurl.CheckOptions(f, section, u) },
 	}.Check(f, sqlsink.Options{
 		URL: o.URL, Password: o.password(), Table: o.Table, Fields: o.Columns, TimeField: o.TimeField,
 		TimeZone: o.TimeZone,
@@ -153,36 +154,4 @@ func resolve(o Options) (Options, error) {
 		},
 	})
 	return o, f.Err()
-}
-
-// checkURL never quotes the URL in an error, because it may contain a password.
-func checkURL(f *setting.Faults, u *url.URL) {
-	f.If(u.Fragment != "", "url", "has a fragment (#)")
-	for key, own := range map[string]string{
-		"sslrootcert": "ca_file", "sslcert": "cert_file", "sslkey": "key_file",
-		"connect_timeout": "connect_timeout",
-	} {
-		if u.Query().Has(key) {
-			f.Add("url", "contains %s: use sink.postgres.%s", key, own)
-		}
-	}
-}
-
-// parseURL parses a URL that may list several comma-separated hosts, which net/url does not always
-// accept. It keeps only the first host.
-func parseURL(text string) (*url.URL, error) {
-	scheme, rest, ok := strings.Cut(text, "://")
-	if !ok {
-		return url.Parse(text)
-	}
-	end := strings.IndexAny(rest, "/?#")
-	if end < 0 {
-		end = len(rest)
-	}
-	user, hosts := "", rest[:end]
-	if at := strings.LastIndex(hosts, "@"); at >= 0 {
-		user, hosts = hosts[:at+1], hosts[at+1:]
-	}
-	first, _, _ := strings.Cut(hosts, ",")
-	return url.Parse(scheme + "://" + user + first + rest[end:])
 }

@@ -4,13 +4,13 @@ package pgsink
 
 import (
 	"errors"
-	"fmt"
-	"net/url"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-agent/weir/internal/setting/pgurl"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -38,64 +38,17 @@ var errMissingField = errors.New("a record lacks a field")
 // connConfig reads the password and TLS files and returns the configuration for one connection.
 func (s *Sink) connConfig() (*pgx.ConnConfig, error) {
 	o := &s.opts
-	password, err := o.password().Read()
-	if err != nil {
-		return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("password_file: %w", err)}
-	}
-	files, err := newTLSFiles(o)
-	defer files.remove()
+	config, err := pgurl.Login{
+		URL: o.URL, Password: o.password(), ConnectTimeout: o.ConnectTimeout,
+		TLS: secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
+	}.Config()
 	if err != nil {
 		return nil, &setup.ConfigError{Section: section, Err: err}
 	}
-	address, sep := o.URL, "?"
-	if strings.Contains(address, "?") {
-		sep = "&"
-	}
-	for _, p := range []struct{ setting, key, value string }{
-		{"ca_file", "sslrootcert", files.CAFile},
-		{"cert_file", "sslcert", files.CertFile},
-		{"key_file", "sslkey", files.KeyFile},
-		{"url", "sslmode", o.sslMode()},
-	} {
-		value, err := setup.Path(p.value)
-		if err != nil {
-			return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("%s: %w", p.setting, err)}
-		}
-		if value != "" {
-			address += sep + p.key + "=" + strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
-			sep = "&"
-		}
-	}
-	config, err := pgx.ParseConfig(address)
-	if err != nil {
-		if e, ok := errors.AsType[*pgconn.ParseConfigError](err); ok && e.Unwrap() != nil {
-			err = e.Unwrap() // omit the URL
-		}
-		return nil, &setup.ConfigError{Section: section, Err: fmt.Errorf("url or TLS files: %w", err)}
-	}
-	if o.password().Set() {
-		config.Password = password
-	}
-	files.addPair(config)
-	seekWritable(&config.Config, o.URL)
-	config.ConnectTimeout = o.ConnectTimeout
-	config.LookupFunc = limitLookup(config.LookupFunc, o.ConnectTimeout)
 	config.DialFunc = s.conns.Dial
 	// This mode leaves no prepared statement on the server, so it works through connection poolers.
 	config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
-	config.RuntimeParams["client_encoding"] = "UTF8" // the default is the database's
-	if config.RuntimeParams["application_name"] == "" {
-		config.RuntimeParams["application_name"] = "weir"
-	}
 	return config, nil
-}
-
-// sslMode returns the sslmode to add to the URL, or "" if the URL has one or CAFile is not set.
-func (o *Options) sslMode() string {
-	if u, err := parseURL(o.URL); err != nil || o.CAFile == "" || u.Query().Has("sslmode") {
-		return ""
-	}
-	return "verify-full"
 }
 
 // outcomeOf maps a statement's result to the outcome of all its rows.

@@ -1,6 +1,6 @@
 //go:build !nopostgres
 
-package pgsink
+package pgurl
 
 import (
 	"crypto/x509"
@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/system/secretfile"
 )
 
@@ -30,8 +31,8 @@ func TestTLSFilesMayBeginWithAByteOrderMark(t *testing.T) {
 		return name
 	}
 	cert := save("CERTIFICATE", pair.Certificate[0])
-	s := &Sink{opts: Options{URL: "postgres://127.0.0.1/db", CAFile: cert, CertFile: cert, KeyFile: save("PRIVATE KEY", key)}}
-	config, err := s.connConfig()
+	files := secret.TLS{CAFile: cert, CertFile: cert, KeyFile: save("PRIVATE KEY", key)}
+	config, err := Login{URL: "postgres://127.0.0.1/db", TLS: files}.Config()
 	if err != nil {
 		t.Fatal(err)
 	}

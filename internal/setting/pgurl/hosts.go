@@ -1,6 +1,6 @@
 //go:build !nopostgres
 
-package pgsink
+package pgurl
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // seekWritable makes a connection with several hosts skip the read-only ones, unless the user has chosen otherwise.
 // pgx would take the first host that answers, which after a failover may be a standby.
 func seekWritable(config *pgconn.Config, address string) {
-	u, err := parseURL(address)
+	u, err := Parse(address)
 	isInURL := err == nil && u.Query().Has("target_session_attrs")
 	isChosen := isInURL || config.ValidateConnect != nil || os.Getenv("PGTARGETSESSIONATTRS") != ""
 	// A fallback can also be the same host without TLS.

@@ -1,6 +1,6 @@
 //go:build !nopostgres
 
-package pgsink
+package pgurl
 
 import (
 	"crypto/tls"
@@ -9,21 +9,21 @@ import (
 	"io"
 	"os"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/system/secretfile"
-	"github.com/weir-agent/weir/sinks/setup"
 )
 
 // tlsFiles holds the TLS files for pgx, which reads them itself and stumbles over a byte order mark.
 type tlsFiles struct {
-	setup.TLS
+	secret.TLS
 	copied bool              // CAFile is a temporary copy without the mark
 	pair   []tls.Certificate // replaces CertFile and KeyFile
 }
 
 func isMarked(name string) bool {
-	path, _ := setup.Path(name) // pgx gets the name, and so the error is reported
+	path, _ := secret.Path(name) // pgx gets the name, and so the error is reported
 	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() {
 		return false
 	}
@@ -39,10 +39,10 @@ func isMarked(name string) bool {
 }
 
 // newTLSFiles reads the files that pgx could not. Call remove on the result, also after an error.
-func newTLSFiles(o *Options) (files tlsFiles, err error) {
-	files.TLS = setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
+func newTLSFiles(o secret.TLS) (files tlsFiles, err error) {
+	files.TLS = o
 	if isMarked(o.CertFile) || isMarked(o.KeyFile) {
-		config, err := setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile}.Config()
+		config, err := secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile}.Config()
 		if err != nil {
 			return files, err
 		}
@@ -51,7 +51,7 @@ func newTLSFiles(o *Options) (files tlsFiles, err error) {
 	if !isMarked(o.CAFile) {
 		return files, nil
 	}
-	text, err := setup.ReadFile(o.CAFile)
+	text, err := secret.ReadFile(o.CAFile)
 	var f *os.File
 	if err == nil {
 		f, err = os.CreateTemp("", "weir-ca") // what sslmode verifies depends on pgx getting a file
@@ -74,7 +74,7 @@ func (f tlsFiles) remove() {
 }
 
 // addPair gives config the client certificate that pgx did not read.
-func (f tlsFiles) addPair(config *pgx.ConnConfig) {
+func (f tlsFiles) addPair(config *pgconn.Config) {
 	all := []*tls.Config{config.TLSConfig}
 	for _, other := range config.Fallbacks {
 		all = append(all, other.TLSConfig)
