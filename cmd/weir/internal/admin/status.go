@@ -398,6 +398,8 @@ type SourceState struct {
 	// Only Listen is set for socket and tls, whose numbers are in Producers.
 	HTTPSource
 	Records uint64 `json:"stored_records"`
+	// Outbox is nil unless the source relays an outbox table.
+	Outbox *Outbox `json:"outbox,omitempty"`
 	// Refusing is set for a minute after the source refused a sender for good.
 	Refusing bool `json:"refusing"`
 	// LastRefusal is the last sender that was turned away. Queries do not count.
@@ -411,7 +413,9 @@ type SourceState struct {
 }
 
 // TakesRequests reports whether the source's counts of requests are in use.
-func (s *SourceState) TakesRequests() bool { return s.Type != "socket" && s.Type != "tls" }
+func (s *SourceState) TakesRequests() bool {
+	return s.Type != "socket" && s.Type != "tls" && s.Type != "outbox"
+}
 
 // RefusalShown is how long a refused sender is a condition.
 const RefusalShown = time.Minute

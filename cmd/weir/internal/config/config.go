@@ -118,7 +118,8 @@ func LoadWithoutDelivery(src setting.Source) (Config, error) {
 	var c Config
 	l := setting.Load(&c, src)
 	l.Ignore(func(key string) bool {
-		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format" ||
+		isOutboxLogin := strings.HasPrefix(key, "source.outbox.url")
+		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format" || isOutboxLogin ||
 			key == replayKey || key == "source.weida.peers" || key == "source.weida.ca_file"
 	})
 	c.loader = l
@@ -345,6 +346,7 @@ func (c *Config) Check(l *setting.Loader) {
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
 	c.checkHandoff(l)
+	c.checkOutboxSinks(l)
 }
 
 // PrintSample prints the request that each sink would send for a sample record.

@@ -31,7 +31,7 @@ func (c *Config) Readers() []Reader {
 	all := []Reader{c.WAB.reader()}
 	for _, s := range c.AllSinks() {
 		if err := s.givenURL().Unread; err != nil {
-			all = append(all, Reader{Secrets: s.urlFile("sink." + s.Type), Try: func() error { return err }})
+			all = append(all, Reader{Secrets: urlFile(s.givenURL(), "sink."+s.Type), Try: func() error { return err }})
 			continue
 		}
 		switch s.Type {
@@ -44,6 +44,9 @@ func (c *Config) Readers() []Reader {
 	for _, in := range c.AllSources() {
 		if o := in.Server(); o != nil {
 			all = append(all, newReader("source "+in.Name, in.Options().Declare, func() error { return tryServer(o) }))
+		}
+		if o := in.outbox(); o != nil {
+			all = append(all, outboxReader(in.Name, o))
 		}
 	}
 	if o := c.TLS; o.Listen != "" {

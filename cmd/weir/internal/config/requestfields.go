@@ -65,7 +65,8 @@ func (c *Config) requestFieldSurprises(s *Sink) (all []string) {
 		if !c.feeds(&in, s) {
 			continue
 		}
-		hasRequests = hasRequests || in.storesRequests() || in.Type == intake.Weida // an edge may send some
+		mayHaveHeaders := in.Type == intake.Weida || in.Type == intake.Outbox // from an edge, or from columns
+		hasRequests = hasRequests || in.storesRequests() || mayHaveHeaders
 		if !in.storesRequests() {
 			continue
 		}

@@ -21,7 +21,7 @@ func (c *Config) SecretFiles() (all []secretwatch.Secret) {
 		tokenIsHeader := s.Type == "http" || s.Type == "otlp"
 		section := c.SinkKeyPrefix(i) + s.Type
 		all = append(all, secretsOf(section, s.byType[s.Type].Options.Declare, tokenIsHeader, signing.Choose)...)
-		all = append(all, s.urlFile(section)...)
+		all = append(all, urlFile(s.givenURL(), section)...)
 	}
 	for i, s := range c.AllSources() {
 		section := "source." + s.Type
@@ -29,6 +29,10 @@ func (c *Config) SecretFiles() (all []secretwatch.Secret) {
 			section = fmt.Sprintf("source[%d].%s", i, s.Type)
 		}
 		all = append(all, secretsOfSource(s.Name, section, s.Options().Declare)...)
+		for _, file := range urlFile(s.givenURL(), section) {
+			file.Source = s.Name
+			all = append(all, file)
+		}
 	}
 	if c.TLS.Listen != "" {
 		all = append(all, secretsOfSource(intake.TLS, "listener.tls", c.TLS.Declare)...)

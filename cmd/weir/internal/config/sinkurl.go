@@ -130,12 +130,14 @@ func (c *Config) unreadURLs() error {
 	for _, s := range c.AllSinks() {
 		all = append(all, s.givenURL().Unread)
 	}
+	for _, in := range c.AllSources() {
+		all = append(all, in.givenURL().Unread)
+	}
 	return errors.Join(all...)
 }
 
-// urlFile returns the file with the URL of s, if there is one. section is the name of its settings.
-func (s *Sink) urlFile(section string) []secretwatch.Secret {
-	u := s.givenURL()
+// urlFile returns the file with the URL, if there is one. section is the name of its settings.
+func urlFile(u givenurl.URL, section string) []secretwatch.Secret {
 	if u.CheckFile == nil && u.Unread == nil {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sources/filesource"
@@ -38,7 +39,10 @@ func (s *Source) Declare(set *setting.Set) {
 		}
 	}
 	for _, t := range intake.Types {
-		set.Options("source."+t.Name, t.Help, s.byType[t.Name])
+		options := set.Options("source."+t.Name, t.Help, s.byType[t.Name])
+		if o, isOutbox := s.byType[t.Name].(*outboxsource.Options); isOutbox {
+			o.DeclareGivenURL(options)
+		}
 	}
 }
 
@@ -124,7 +128,7 @@ func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
 			// An empty value turns it off on purpose.
 			l.Unused(section, key, "without "+key+": set that too, or remove the section")
 		} else if loaders[t.Name] = l; c.Source.isOn(t.Name) {
-			l.Join(c.Source.optionsOf(t.Name).Check())
+			checkSourceOptions(l, c.Source.optionsOf(t.Name))
 		}
 	}
 	for i, part := range l.Parts("source") {
@@ -151,9 +155,17 @@ func (c *Config) checkSources(l *setting.Loader) map[string]*setting.Loader {
 					"matches it: put this source before %s, or exclude the files there", pattern, c.Sources[j].Name)
 			}
 		}
-		part.Join(s.Options().Check())
+		checkSourceOptions(part, s.Options())
 	}
 	return loaders
+}
+
+func checkSourceOptions(l *setting.Loader, options intake.Options) {
+	if o, isOutbox := options.(*outboxsource.Options); isOutbox {
+		o.Load(l)
+		return
+	}
+	l.Join(options.Check())
 }
 
 // replayKey is the key of the fault that a sink cannot deliver OTLP.

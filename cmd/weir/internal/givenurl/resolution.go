@@ -189,8 +189,10 @@ func (r resolution) derive(d pasted.Destination) error {
 			return fmt.Errorf("the URL contradicts %s, which is set by %s: remove one of them", r.key(s.Key), given)
 		}
 	}
-	if table := r.text("table"); d.Schema != "" && table != "" && !strings.Contains(table, ".") {
-		r.loader.Derive(r.key("table"), cmp.Or(r.loader.Origin(r.key("table")), r.origin), d.Schema+"."+table)
+	for _, key := range []string{"table", "lease_table"} {
+		if table := r.text(key); d.Schema != "" && table != "" && !strings.Contains(table, ".") {
+			r.loader.Derive(r.key(key), cmp.Or(r.loader.Origin(r.key(key)), r.origin), d.Schema+"."+table)
+		}
 	}
 	return nil
 }

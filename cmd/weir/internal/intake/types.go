@@ -1,6 +1,7 @@
 package intake
 
 import (
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
@@ -10,10 +11,11 @@ import (
 
 // The types for which the configuration has rules of its own, such as the sinks that they may go to.
 const (
-	HTTP  = "http"
-	OTLP  = "otlp"
-	File  = "file"
-	Weida = "weida"
+	HTTP   = "http"
+	OTLP   = "otlp"
+	File   = "file"
+	Weida  = "weida"
+	Outbox = "outbox"
 )
 
 // Types lists the types of source. This is the only place where a new one must be registered.
@@ -53,6 +55,15 @@ var Types = []Type{
 			isOn: (*weidasource.Options).On,
 			form: func(*weidasource.Options) opening.Form { return opening.Forwarded },
 			open: openHub,
+		},
+	},
+	{
+		Name: Outbox, Key: "url",
+		Help: "Relays the rows of an outbox table in PostgreSQL. See docs/reference/outbox.md.",
+		Driver: driver[outboxsource.Options]{
+			isOn: (*outboxsource.Options).On,
+			form: func(*outboxsource.Options) opening.Form { return opening.Forwarded },
+			open: openOutbox,
 		},
 	},
 }

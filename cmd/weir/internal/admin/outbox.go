@@ -1,0 +1,68 @@
+package admin
+
+// The values of Outbox.Role.
+const (
+	// OutboxStarting lasts until the first attempt to reach the database has ended.
+	OutboxStarting = "starting"
+	// OutboxRelaying means that this weir holds the lease, and reads rows.
+	OutboxRelaying = "relaying"
+	// OutboxStandby means that another weir holds the lease.
+	OutboxStandby = "standby"
+	// OutboxFailing means that this weir reads no rows, for the reason in Problem.
+	OutboxFailing = "failing"
+)
+
+// Outbox describes a source that relays an outbox table (docs/reference/outbox.md).
+type Outbox struct {
+	// Table is the name in the configuration.
+	Table string `json:"table"`
+	Role  string `json:"role"`
+	// Name is what this weir calls itself in the lease table: its host name and a random suffix.
+	Name string `json:"name"`
+	// Holder is the Name of the weir that holds the lease. It is empty while this weir is starting or failing.
+	Holder string `json:"holder,omitempty"`
+	// Problem is one line that says why the role is failing. It ends with Remedy, if there is one.
+	Problem string `json:"problem,omitempty"`
+	// Remedy is the SQL that solves the problem, if SQL can.
+	Remedy string `json:"remedy,omitempty"`
+	// Warnings name what does not stop the relay, but can reorder events or leave out a column.
+	Warnings []string `json:"warnings,omitempty"`
+	// MissingIndex is the CREATE INDEX statement for the polls, if no index serves them.
+	MissingIndex string `json:"missing_index,omitempty"`
+
+	// EstimatedRows is how many rows wait in the table, whether or not weir has read them. It is exact if the last poll
+	// saw them all, and otherwise comes from the server's statistics. A standby has it too.
+	EstimatedRows int64 `json:"estimated_rows"`
+	// OldestRowSeconds is the age of the oldest row that is not a dead letter. It is 0 if there is none, and at a standby.
+	OldestRowSeconds float64 `json:"oldest_row_seconds"`
+	// OpenRows, HeldRows and DeadRows divide the rows that weir has read and a sink has yet to confirm. Held rows wait
+	// in a dead-letter queue for another attempt, and dead rows for an operator.
+	OpenRows int `json:"open_rows"`
+	HeldRows int `json:"held_rows"`
+	DeadRows int `json:"dead_rows"`
+	// PollSeconds is how long the last poll took to list the keys. It is 0 at a standby.
+	PollSeconds float64 `json:"poll_seconds"`
+
+	// Limit is set while later rows are not read, because too many are unconfirmed and none was confirmed in the last
+	// second. It names the limit: "max_rows", or "256 MiB".
+	Limit string `json:"limit,omitempty"`
+	// MaxRows is the setting max_rows.
+	MaxRows int `json:"max_rows"`
+	// StuckKey is the order key with the longest queue while Limit is set, and StuckSink is the sink of that queue. Both
+	// are empty without an order key. Only the admin socket shows the key, because it quotes a row.
+	StuckKey  string `json:"stuck_key,omitempty"`
+	StuckSink string `json:"stuck_sink,omitempty"`
+	// UnseenRows counts the rows that were inserted and deleted although this weir has never seen a row. An application
+	// that deletes each row in the transaction that inserts it delivers nothing. It is 0 once weir has read a row.
+	UnseenRows int64 `json:"unseen_rows"`
+
+	// ReadRows counts the rows that were copied to the WAL since startup. A row is read again in each term.
+	ReadRows uint64 `json:"read_rows"`
+	// FinishedRows counts the rows that this weir has deleted or marked since startup.
+	FinishedRows uint64 `json:"finished_rows"`
+	// Terms counts how often this weir has begun to read the table from its first row.
+	Terms uint64 `json:"terms"`
+	// Queries counts the round trips to the database, and Errors the attempts that failed.
+	Queries uint64 `json:"queries"`
+	Errors  uint64 `json:"errors"`
+}

@@ -1,0 +1,11 @@
+// Package outboxsource relays the rows of an outbox table in PostgreSQL. See docs/reference/outbox.md.
+//
+// The table is the only state. A row stays there until every sink has confirmed it, and the WAL holds only a
+// disposable copy. Each poll begins at the table's first row, so there is no position that a late commit or a restored
+// backup could make wrong.
+//
+// A lease chooses one relay among several weirs. It only saves duplicates: every relay sends the oldest remaining row
+// first, so two that are active lose nothing, and do not change the order of first arrivals.
+//
+// The nopostgres build tag excludes the PostgreSQL client; the options then fail their check.
+package outboxsource

@@ -1,0 +1,43 @@
+package outboxsource
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// quoted returns a name as an identifier.
+func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }
+
+// quotedTable is like quoted for name or schema.name.
+func quotedTable(table string) string { return eachPart(table, quoted) }
+
+var plainName = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+
+// reservedWords are those that PostgreSQL does not accept as the name of a table, a column or a role.
+const reservedWords = `all analyse analyze and any array as asc asymmetric authorization binary both case cast check
+	collate collation column concurrently constraint create cross current_catalog current_date current_role
+	current_schema current_time current_timestamp current_user default deferrable desc distinct do else end except false
+	fetch for foreign freeze from full grant group having ilike in initially inner intersect into is isnull join lateral
+	leading left like limit localtime localtimestamp natural not notnull null offset on only or order outer overlaps
+	placing primary references returning right select session_user similar some symmetric system_user table tablesample
+	then to trailing true union unique user using variadic verbose when where window with`
+
+// shown is like quoted for SQL that a person reads. It quotes only the names that need it.
+func shown(name string) string {
+	if plainName.MatchString(name) && !slices.Contains(strings.Fields(reservedWords), name) {
+		return name
+	}
+	return quoted(name)
+}
+
+// shownTable is like shown for name or schema.name.
+func shownTable(table string) string { return eachPart(table, shown) }
+
+func eachPart(table string, quote func(string) string) string {
+	parts := strings.Split(table, ".")
+	for i := range parts {
+		parts[i] = quote(parts[i])
+	}
+	return strings.Join(parts, ".")
+}
