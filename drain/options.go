@@ -284,6 +284,7 @@ func (o *Options) sendConfig() send.Config {
 		Waits:          pace.Waits{Least: o.BackoffMin, Most: o.BackoffMax, Hold: o.HoldInterval, Jitter: o.Jitter},
 		Independent:    hosted.CallsFunction,
 		Cutoff:         hosted.Cutoff,
+		Copies:         hosted.Copies,
 		Turns:          hosted.Turns,
 	}
 }

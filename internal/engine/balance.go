@@ -45,6 +45,7 @@ func (d *Delivery) ShardStats() (all []wab.Stats) {
 func (d *Delivery) NoteDropping(dataPath string, letters []record.Coordinate) {
 	d.listingDrops.Lock()
 	defer d.listingDrops.Unlock()
+	d.copies.Dropping(letters)
 	dropped.Note(d.Log, d.account, dataPath, d.Name, letters)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/engine/observe"
 	"github.com/weir-agent/weir/internal/engine/sinkplan"
+	"github.com/weir-agent/weir/internal/engine/tracking"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -32,6 +33,7 @@ type Delivery struct {
 	spec     Sink
 	plan     sinkplan.Sink
 	account  *account.Account
+	copies   *tracking.Sink
 	outages  *observe.Outages
 	restarts chan restart
 	stopped  chan struct{} // closed when run returns

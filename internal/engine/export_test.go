@@ -7,5 +7,6 @@ import (
 
 // CountAsDropped is NoteDropping for a disk in memory, which has no path for the list of dropped letters.
 func (d *Delivery) CountAsDropped(letters []record.Coordinate) {
+	d.copies.Dropping(letters)
 	d.account.Leaving(tally.Dropped, letters)
 }

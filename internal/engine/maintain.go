@@ -27,6 +27,9 @@ func (e *Engine) maintain(ctx context.Context, own turn.Turn) {
 	start(e.watchQuarantine)
 	start(e.compactQueues)
 	start(e.followFreedSpace)
+	if e.tracker.IsInUse() {
+		start(e.tendCopies)
+	}
 	wg.Go(func() { e.logStalls(ctx) }) // this and the outages only write log output, so they need no turns
 	for _, d := range e.Deliveries {
 		wg.Go(func() { d.outages.Run(ctx) })
@@ -143,6 +146,7 @@ func (e *Engine) reread(q Queue) (err error) {
 	read := func() { err = q.Letters.Reread(context.Background()) }
 	if d := e.deliveryOf(q.Name); d != nil {
 		d.account.Unlock(read)
+		d.copies.LettersChanged()
 	} else {
 		read()
 	}

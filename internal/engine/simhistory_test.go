@@ -156,6 +156,9 @@ func (h *history) play() {
 	for range 3 {
 		h.playGracefulChanges()
 	}
+	if h.oneIn(2) {
+		h.playRelay()
+	}
 }
 
 // playGracefulChanges has no fault, so nothing excuses a duplicate or an inexact balance.
@@ -423,16 +426,29 @@ func (h *history) flipBit(prefix string) {
 	if len(open) == 0 {
 		return
 	}
-	e := oneOf(h, open...).event
+	h.flipBitOfAny([]*event{oneOf(h, open...).event}, prefix)
+}
+
+// flipBitOfAny damages the first of the events that is in such a file.
+func (h *history) flipBitOfAny(events []*event, prefix string) {
+	for _, e := range events {
+		if h.flipBitOf(e, prefix) {
+			return
+		}
+	}
+}
+
+func (h *history) flipBitOf(e *event, prefix string) (found bool) {
 	for _, name := range h.disk.Names() {
 		content, _ := h.disk.Bytes(name) // a directory has none
 		if at := bytes.Index(content, e.payload); at >= 0 && strings.HasPrefix(name, prefix) {
 			h.tell("damage %d in %s", e.number, name)
 			h.period.hadLoss = true
 			h.must(h.disk.FlipBit(name, int64(at+len(e.payload)-1), 1))
-			return
+			return true
 		}
 	}
+	return false
 }
 
 func (h *history) discard() {

@@ -66,6 +66,7 @@ type world struct {
 	openSinks    atomic.Int64
 	engine       *engine.Engine // nil while it is stopped
 	stopEngine   func() error
+	relay        *relay // nil until the history has a tracked source
 
 	settled      int // events from before this period
 	beforeNewKey int // events from before the newest key
@@ -220,6 +221,9 @@ func (w *world) start() (err error) {
 	w.tell("start: error %v", err)
 	if err != nil {
 		return err
+	}
+	if w.relay != nil {
+		w.relay.attach(e)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)

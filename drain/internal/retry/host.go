@@ -18,7 +18,7 @@ type Shards interface {
 	Unacked() map[int]tally.Ranges
 	// Redelivered counts accepted letters, and calls remove to take them out of the store.
 	Redelivered(letters []record.Record, remove func() error) error
-	// GivenUp is like Redelivered for letters that have expired or are discarded.
+	// GivenUp is like Redelivered for letters that have expired, or are discarded or withdrawn.
 	GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error
 }
 

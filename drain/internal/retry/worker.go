@@ -117,7 +117,7 @@ func (w *worker) sendNext(l *lane, now time.Time) (again time.Time, ok bool) {
 		w.disk.readDue(l, now)
 		return time.Time{}, false
 	}
-	if w.expire(l, due, letters, now) {
+	if w.withdraw(l, due, letters, now) || w.expire(l, due, letters, now) {
 		return time.Time{}, true
 	}
 	c := attempt{lane: l, letters: letters, lastSuccess: l.queue.LastSuccess()}
@@ -176,6 +176,22 @@ func (w *worker) leavesPermitToLog(l *lane, now time.Time) bool {
 	failsInScarceCalls := l.keepsFailing && now.Sub(l.lastCallAt) >= scarceGap
 	sharesLowQuota := !l.stream.Rule.Keyed() && pacer.HasLowQuota(l.Stream)
 	return failsInScarceCalls || sharesLowQuota
+}
+
+// withdraw removes the letters that their source has taken back, and reports whether there were any.
+func (w *worker) withdraw(l *lane, entries []*entry, letters []*deadletter.Letter, now time.Time) (found bool) {
+	if w.sender.Copies == nil {
+		return false
+	}
+	records := attempt{lane: l, letters: letters}.batch().Records
+	for i, isWithdrawn := range w.sender.Withdrawn(records) {
+		if isWithdrawn {
+			l.queue.Remove(entries[i])
+			w.disk.withdrawn(entries[i], *letters[i], now)
+			found = true
+		}
+	}
+	return found
 }
 
 // expire gives up the letters that are backlog and too old, and reports whether there were any.

@@ -29,7 +29,14 @@ func (d *disk) expired(e *entry, letter deadletter.Letter, now time.Time) {
 	d.finish(e, now)
 }
 
-// finish lets the key of a delivered or expired letter move on.
+// withdrawn is like delivered for a copy that its source has taken back.
+func (d *disk) withdrawn(e *entry, letter deadletter.Letter, now time.Time) {
+	letter.Payload = nil
+	d.changes.withdrawn = append(d.changes.withdrawn, letter)
+	d.finish(e, now)
+}
+
+// finish lets the key of a delivered, expired or withdrawn letter move on.
 func (d *disk) finish(e *entry, now time.Time) {
 	removeAt := now
 	if hasMore := d.keys.finish(e); hasMore {
@@ -82,6 +89,7 @@ func (d *disk) written(c letterChanges, now time.Time) {
 	d.changes = letterChanges{
 		delivered: append([]deadletter.Letter(nil), all.delivered[len(c.delivered):]...),
 		expired:   append([]deadletter.Letter(nil), all.expired[len(c.expired):]...),
+		withdrawn: append([]deadletter.Letter(nil), all.withdrawn[len(c.withdrawn):]...),
 		removeAt:  all.removeAt,
 		refused:   append([]deadletter.Letter(nil), all.refused[len(c.refused):]...),
 		givenUp:   append([]deadletter.Letter(nil), all.givenUp[len(c.givenUp):]...),
@@ -95,6 +103,9 @@ func (d *disk) written(c letterChanges, now time.Time) {
 		d.keys.leave(deadletter.RefOf(c.expired[i].ID), ready)
 	}
 	d.reporter.Expired(c.expired)
+	for i := range c.withdrawn {
+		d.keys.leave(deadletter.RefOf(c.withdrawn[i].ID), ready)
+	}
 	for i := range c.refused { // the next attempt is compared with what is stored now
 		if letter, known := d.index.letters[deadletter.RefOf(c.refused[i].ID)]; known && letter.key != 0 {
 			letter.lane.cache.drop(letter.Key)
@@ -111,15 +122,19 @@ func (d *disk) written(c letterChanges, now time.Time) {
 	}
 }
 
-// remove takes delivered and expired letters out of the store, through the shards' tally. One write has both, so
-// that a crash cannot bring back a letter without the later ones of its key.
+// remove takes delivered, expired and withdrawn letters out of the store, through the shards' tally. One write has them
+// all, so that a crash cannot bring back a letter without the later ones of its key.
 func (d *disk) remove(ctx context.Context, c letterChanges) error {
 	var ids []record.ID
-	var expired []record.Coordinate
+	var expired, withdrawn []record.Coordinate
 	var delivered []record.Record
 	for i := range c.expired {
 		ids = append(ids, c.expired[i].ID)
 		expired = append(expired, c.expired[i].Coordinate)
+	}
+	for i := range c.withdrawn {
+		ids = append(ids, c.withdrawn[i].ID)
+		withdrawn = append(withdrawn, c.withdrawn[i].Coordinate)
 	}
 	for i := range c.delivered {
 		ids = append(ids, c.delivered[i].ID)
@@ -127,9 +142,10 @@ func (d *disk) remove(ctx context.Context, c letterChanges) error {
 	}
 	d.removing <- struct{}{}
 	defer func() { <-d.removing }()
-	return d.shards.GivenUp(tally.Expired, expired, func() error {
-		return d.shards.Redelivered(delivered, func() error { return d.store.Delivered(ctx, ids...) })
-	})
+	write := func() error { return d.store.Delivered(ctx, ids...) }
+	countDelivered := func() error { return d.shards.Redelivered(delivered, write) }
+	countWithdrawn := func() error { return d.shards.GivenUp(tally.Withdrawn, withdrawn, countDelivered) }
+	return d.shards.GivenUp(tally.Expired, expired, countWithdrawn)
 }
 
 // startJob starts a write or a scan if one is due. It returns when to call it again, or the zero time.

@@ -50,6 +50,10 @@ func (l *Loop) Call(permit *pace.Permit, b sinks.Batch, rule order.Rule, finish 
 		}()
 		l.worker.Activity.Calls.Begin()
 		defer l.worker.Activity.Calls.End()
+		if l.sender.hasCopies(b.Records) {
+			out = c.deliverCopies(ctx, b, ofCall)
+			return
+		}
 		out = c.deliver(ctx, b)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/route"
 	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -24,6 +25,7 @@ type Config struct {
 	TriesOnArrival bool // see IsHandlersRefusal
 	Waits          pace.Waits
 	Cutoff         <-chan struct{} // see host.Options
+	Copies         host.Copies     // likewise; it may be nil
 	Turns          turn.Scheduler
 }
 

@@ -2,8 +2,8 @@
 // when the cursor moves. It owns the records from the moment that they are read until they are acknowledged. It gets
 // the drain's options as a Config, and reports to the drain's statistics through a Reporter.
 //
-// Invariant: the cursor passes a record only once it is delivered, expired or in the dead-letter store. A session
-// keeps nothing else that a restart needs, so it can end at any time, and the next one begins at the cursor.
+// Invariant: the cursor passes a record only once it is delivered, expired, withdrawn or in the dead-letter store. A
+// session keeps nothing else that a restart needs, so it can end at any time, and the next one begins at the cursor.
 //
 // # Parts
 //
@@ -50,12 +50,13 @@
 //	waiting    final      the sink names it as bad, or it keeps failing while others are accepted
 //	final      waiting    it is requeued
 //	ready      expired    it is older than Options.MaxAge; also from overflow, and from waiting as backlog
+//	ready      withdrawn  it is a copy that its source has taken back; also from overflow, and from waiting
 //
 // A key is stuck while it waits for a letter. A lane is stalled while it backs off, is throttled, or follows spilled
 // records. Their records are spilled only once the endpoint has accepted a later record, so an outage spills none.
 // Drain.Discard ends the session, and moves the cursor past records in any of the shard's states.
 //
 // A probe is a copy. If the sink accepts it, the original is delivered, whether it was unread or ready. The shard
-// acknowledges a record when it becomes delivered, waiting, final or expired. A crash makes every record unread whose
-// acknowledgement is not in the saved cursor.
+// acknowledges a record when it becomes delivered, waiting, final, expired or withdrawn. A crash makes every record
+// unread whose acknowledgement is not in the saved cursor.
 package shard

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/delivery/order"
@@ -27,6 +28,7 @@ type pending struct {
 	fresh   *window.Batch // of the records that the freshReader has admitted
 
 	router   *route.Router
+	sender   *send.Sender
 	retries  *retry.Queue
 	reporter Reporter
 	expiry   source.Expiry
@@ -125,19 +127,35 @@ func (w *pending) followsEarlierRun(l *lane.Lane) bool {
 	return w.foundUntried && w.retries.Blocks(l.ID())
 }
 
-// expire acknowledges and counts the records of p that are too old, and reports whether there were any. The others
-// return to the outbox as a ready sub-batch.
+// expire acknowledges and counts the records of p that are withdrawn or too old, and reports whether there were any.
+// The others return to the outbox as a ready sub-batch.
 func (w *pending) expire(p *subBatch, now time.Time) bool {
-	kept := w.expiry.Keep(p.List, now)
-	if kept.Len() == p.Len() {
-		return false
+	if kept := w.withoutWithdrawn(p.List); kept.Len() < p.Len() {
+		w.keepOnly(p, kept, tally.Withdrawn)
+		return true
 	}
-	var young tally.Ranges
-	young.Add(kept.Spans...)
-	w.ack(tally.Expired, p.lane, p.Without(young))
-	w.reporter.Expired(p.Len() - kept.Len())
+	if kept := w.expiry.Keep(p.List, now); kept.Len() < p.Len() {
+		w.reporter.Expired(p.Len() - kept.Len())
+		w.keepOnly(p, kept, tally.Expired)
+		return true
+	}
+	return false
+}
+
+func (w *pending) withoutWithdrawn(records source.List) source.List {
+	isWithdrawn := w.sender.Withdrawn(records.Records)
+	if isWithdrawn == nil {
+		return records
+	}
+	return records.Filter(func(i int) bool { return !isWithdrawn[i] })
+}
+
+// keepOnly replaces p with some of its records, and acknowledges the others as that kind.
+func (w *pending) keepOnly(p *subBatch, kept source.List, others tally.Kind) {
+	var spans tally.Ranges
+	spans.Add(kept.Spans...)
+	w.ack(others, p.lane, p.Without(spans))
 	w.outbox.replace(p, p.part(kept))
-	return true
 }
 
 func (w *pending) limit(name threshold.Name) int { return w.router.Thresholds.Of(name) }

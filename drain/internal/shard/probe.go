@@ -105,6 +105,7 @@ func (r *prober) load(l *lane.Lane) {
 		found, err = r.read(stream, open, target)
 		return err
 	}, func(error) { // the batcher reports a read error when it gets there
+		found = r.pending.withoutWithdrawn(found)
 		l.ProbeRead(r.pending.expiry.Keep(found, time.Now()))
 	})
 }

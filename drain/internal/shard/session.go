@@ -68,6 +68,7 @@ func newSession(c Config, commands *commands, loop *send.Loop, at source.Checkpo
 		router:   router,
 		retries:  c.Retries,
 		reporter: c.Reporter,
+		sender:   c.Sender,
 		expiry:   c.Expiry,
 
 		isSerialAndClear: pacer.MostCalls() == 1 && c.Room.Store.Stats().Letters == 0,

@@ -3,8 +3,12 @@
 package host
 
 import (
+	"context"
+
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Options tells a drain how it is hosted. Each field is optional.
@@ -22,8 +26,21 @@ type Options struct {
 	// HoldsLog reports whether the shards are paused, although the dead-letter queue is not. Call Drain.Resume once it
 	// has become false.
 	HoldsLog func() bool
+	// Copies follows the records whose source keeps the original, and may take them back.
+	Copies Copies
 
 	// Simulations use these to scale the limits down, and to choose the order of goroutines.
 	Thresholds *threshold.Set
 	Turns      turn.Scheduler
+}
+
+// Copies is one sink's view of the records that are copies. It is safe for concurrent use.
+type Copies interface {
+	// Among reports whether any of the records is a copy. The other methods need to be called only then.
+	Among(records []record.Record) bool
+	// Withdrawn says for each record whether its source has taken it back. It does not block.
+	Withdrawn(records []record.Record) []bool
+	// Sending comes before a call to the sink, and may block until ctx is done. If it returns nil, the call must not be
+	// made. Otherwise the caller passes the outcomes to ended, or nil if there are no valid ones.
+	Sending(ctx context.Context, records []record.Record) (ended func([]sinks.Outcome))
 }

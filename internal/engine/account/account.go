@@ -1,10 +1,12 @@
-// Package account keeps each sink's balance: stored = delivered + waiting + parked + dead + given up + unknown.
+// Package account keeps each sink's balance:
+//
+//	stored = delivered + waiting + parked + dead + given up + withdrawn + unknown
 //
 // A record that a sink takes is in one of three places, and each place has one owner:
 //
 //	in the log, not finished    the log and the sink's cursor count it as waiting
 //	in the dead-letter store    the store counts it as parked or dead, or as waiting if a busy key has spilled it
-//	finished                    the tally counts it as passed or given up, in one step with the cursor
+//	finished                    the tally counts it as passed, given up or withdrawn, in one step with the cursor
 //
 // A record counts as delivered only when the endpoint accepts it. One that was passed, and is neither delivered nor
 // in the store nor known to have left it, is unknown. Nothing here is on the way of an ack.
@@ -43,6 +45,8 @@ type Options struct {
 	FormerIsPartial bool
 	// Runs has the earlier runs of the log that any sink remembers, for an account that begins now.
 	Runs []uint64
+	// Counted, unless it is nil, gets each outcome before the cursor does. It must neither block nor call the Account.
+	Counted func(shard int, o tally.Outcome)
 
 	Thresholds *threshold.Set
 }

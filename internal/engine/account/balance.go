@@ -46,6 +46,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (Balance, Losses) {
 		b.Estimated = b.Estimated || !u.shards[i].exact
 		b.AtLeast = b.AtLeast || s.tally.Gaps > 0 || s.tally.Total[tally.Uncounted] > 0
 		b.Delivered += int64(s.tally.Delivered)
+		b.Withdrawn += int64(s.tally.Withdrawn)
 		total.Add(s.tally.Total)
 		losses.Add(s.tally.Unacknowledged)
 	}
@@ -61,6 +62,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (Balance, Losses) {
 	skipped := a.skippedLocked(unreadable)
 	lostInLog := count(tally.Expired) + count(tally.Discarded) + count(tally.OverLimit) + count(tally.Damaged)
 	b.Stored = inLog + skipped + lostInLog + count(tally.Passed) + count(tally.Inherited) - count(tally.Moved)
+	b.Stored += b.Withdrawn
 	b.Waiting = u.Waiting() + skipped
 	compare(&b)
 	losses.Unknown = max(b.Unknown-int64(first.Store.AcknowledgedUnknown), 0)
@@ -69,7 +71,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (Balance, Losses) {
 
 // compare sets b.Unknown to the stored records that the other figures do not explain.
 func compare(b *Balance) {
-	undelivered := b.Waiting + b.Parked + b.Dead + b.GivenUp
+	undelivered := b.Waiting + b.Parked + b.Dead + b.GivenUp + b.Withdrawn
 	// A letter on its way into or out of the queue is in two figures. Claim too few deliveries for that moment.
 	b.Stored = max(b.Stored, undelivered)
 	b.Delivered = min(b.Delivered, b.Stored-undelivered)

@@ -9,8 +9,8 @@ import (
 
 // The status has these types, so their JSON names must not change.
 
-// Balance accounts for the records of one sink: Stored is the sum of Delivered, Waiting, Parked, Dead, GivenUp and
-// Unknown. It goes on across restarts.
+// Balance accounts for the records of one sink: Stored is the sum of Delivered, Waiting, Parked, Dead, GivenUp,
+// Withdrawn and Unknown. It goes on across restarts.
 type Balance struct {
 	Since     time.Time `json:"since"`
 	Stored    int64     `json:"stored"`
@@ -20,6 +20,9 @@ type Balance struct {
 	Dead      int64     `json:"dead"`
 	GivenUp   int64     `json:"given_up"`
 	Causes    Causes    `json:"given_up_by_cause"`
+	// Withdrawn counts the copies that their source took back, because it still has the original or no longer needs to
+	// send it. They are neither delivered nor lost.
+	Withdrawn int64 `json:"withdrawn,omitempty"`
 	// Unknown counts the stored records that no other figure explains.
 	Unknown int64 `json:"unknown"`
 	// AtLeast means that damage, or a run of an earlier release, hides some records from Stored and GivenUp.

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// GivenUp counts letters of the backlog that have expired or are discarded, and then calls remove. They count as if
+// GivenUp counts letters that have expired, or are discarded or withdrawn, and then calls remove. They count as if
 // they had moved back to the log, and were given up there, which is how earlier releases read those kinds.
 func (s *Shard) GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error {
 	a := s.account
@@ -44,8 +44,14 @@ func (s *Shard) GivenUp(kind tally.Kind, letters []record.Coordinate, remove fun
 // takeBackGivenUp undoes GivenUp for letters that are still in the queue.
 func (s *Shard) takeBackGivenUp(kind tally.Kind, letters tally.Ranges) {
 	t := &s.tally
-	n := min(letters.Count(), t.Total[kind], t.Total[tally.Moved])
 	t.Forget(letters, kind)
+	if kind == tally.Withdrawn {
+		n := min(letters.Count(), t.Total[tally.Moved])
+		t.Withdrawn -= min(n, t.Withdrawn) // an earlier release may have stored the tally without this count
+		t.Total[tally.Moved] -= n
+		return
+	}
+	n := min(letters.Count(), t.Total[kind], t.Total[tally.Moved])
 	t.Total[kind] -= n
 	t.Total[tally.Moved] -= n
 	t.Unacknowledged[kind] -= min(n, t.Unacknowledged[kind])

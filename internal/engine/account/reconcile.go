@@ -149,7 +149,8 @@ func (a *Account) takeBackLeaving() {
 			s.tally.Total[span.Kind]--
 		}
 		wasGivenUp := span.Kind == tally.Expired || span.Kind == tally.Discarded || span.Kind == tally.OverLimit
-		if wasGivenUp && letter.Kind() == deadletter.Spilled {
+		isGivenUpBacklog := wasGivenUp && letter.Kind() == deadletter.Spilled
+		if isGivenUpBacklog || span.Kind == tally.Withdrawn {
 			s.takeBackGivenUp(span.Kind, tally.Ranges{tally.Run(pos, 1)})
 		}
 	}

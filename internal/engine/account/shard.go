@@ -84,7 +84,12 @@ func (s *Shard) discardedLocked(o tally.Outcome) tally.Outcome {
 	return o
 }
 
-func (s *Shard) addLocked(o tally.Outcome) { s.tally.Add(o, time.Now().Unix()) }
+func (s *Shard) addLocked(o tally.Outcome) {
+	s.tally.Add(o, time.Now().Unix())
+	if notify := s.account.opts.Counted; notify != nil {
+		notify(s.number, o)
+	}
+}
 
 // noteLocked gives the cursor the tally, to be stored with it shortly.
 func (s *Shard) noteLocked() {
@@ -129,4 +134,11 @@ func (s *Shard) Received(source record.Source, pos wab.Position) bool {
 func (s *Shard) Rewound(pos wab.Position) bool {
 	c, ok := s.sinkCursor.(*fanout.Consumer)
 	return ok && c.Rewound(pos)
+}
+
+// Finished returns the positions of a shard that the sink is done with. It does no I/O.
+func (a *Account) Finished(shard int) tally.Ranges {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.shards[shard].finishedLocked()
 }

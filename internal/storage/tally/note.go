@@ -8,7 +8,7 @@ import (
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
 // values in the order of fields and of trailer. The number of coverages, their values and those of backfill follow,
-// and then the number of copies and their values, as far as they are needed.
+// and then the number of copies, their values and the count of withdrawn records, as far as they are needed.
 const version = 1
 
 // fields calls visit for each stored value.
@@ -89,7 +89,8 @@ func (t *Tally) Note() cursorfile.Note {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{} || len(t.Copies) > 0
+	hasCopies := len(t.Copies) > 0 || t.Withdrawn > 0
+	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{} || hasCopies
 	if len(t.Coverages) > 0 || hasBackfill {
 		b = append(b, byte(len(t.Coverages)))
 		t.coverages(write)
@@ -97,9 +98,12 @@ func (t *Tally) Note() cursorfile.Note {
 	if hasBackfill {
 		t.backfill(write)
 	}
-	if len(t.Copies) > 0 {
+	if hasCopies {
 		b = append(b, byte(len(t.Copies)))
 		t.copies(write)
+	}
+	if t.Withdrawn > 0 {
+		write(&t.Withdrawn)
 	}
 	return cursorfile.Note{Data: b}
 }
@@ -162,6 +166,9 @@ func parse(b []byte) (t Tally, ok bool) {
 		t.Copies = make([]Copy, b[0])
 		b = b[1:]
 		t.copies(read)
+	}
+	if len(b) > 0 {
+		read(&t.Withdrawn)
 	}
 	return t, ok
 }

@@ -47,6 +47,10 @@ const (
 // Tally.Delivered.
 const Accepted = kinds
 
+// Withdrawn is the kind of an Outcome or a Span whose records were copies that their source has taken back. They count
+// in Tally.Withdrawn, because a further element of Counts would shift the stored fields.
+const Withdrawn = kinds + 1
+
 // Counts has a number for each kind.
 type Counts [kinds]uint64
 
@@ -86,6 +90,9 @@ type Tally struct {
 	Acknowledged   uint64 // when that was, in Unix nanoseconds
 	// Delivered counts the records that the endpoint accepted, from the log or from the dead-letter queue.
 	Delivered uint64
+	// Withdrawn counts the copies that their source took back. Those that were letters also count as Moved, so the other
+	// figures still add up for an earlier release, which lacks this one.
+	Withdrawn uint64
 	// Inferred means that version 1.2.0 stored the tally. It did not count deliveries, so Delivered is an upper bound.
 	Inferred bool
 	// Gaps is how often the counts may have fallen behind, as when the cursor was stored without the tally.
@@ -150,8 +157,12 @@ func (t *Tally) Add(o Outcome, now int64) {
 		t.Delivered += o.Records
 		o.Kind = Passed
 	}
-	t.Total[o.Kind] += o.Records
-	t.Unacknowledged[o.Kind] += o.Records
+	if o.Kind == Withdrawn {
+		t.Withdrawn += o.Records
+	} else {
+		t.Total[o.Kind] += o.Records
+		t.Unacknowledged[o.Kind] += o.Records
+	}
 	if o.Kind == Passed {
 		return
 	}
@@ -207,7 +218,10 @@ func (t *Tally) Ranges(of ...Kind) Ranges {
 
 // SpanAt returns the span that says most about the record at pos.
 func (t *Tally) SpanAt(pos segfile.Position) (Span, bool) {
-	for _, kind := range []Kind{Dropped, Moved, Damaged, Unreadable, Expired, Discarded, OverLimit, Uncounted, Mixed} {
+	mostTellingFirst := []Kind{
+		Dropped, Moved, Withdrawn, Damaged, Unreadable, Expired, Discarded, OverLimit, Uncounted, Mixed,
+	}
+	for _, kind := range mostTellingFirst {
 		for _, s := range t.Spans {
 			if s.Kind == kind && (Ranges{s.Range}).Has(pos) {
 				return s, true

@@ -25,10 +25,11 @@ const (
 
 var rules = []rule{
 	{
-		from:       "internal",
-		exceptFrom: "internal/format internal/storage internal/messaging/connectors internal/system/tlsdial internal/delivery/order internal/engine",
-		not:        product + " internal/format internal/storage internal/messaging/connectors internal/engine",
-		reason:     "the foundation serves every layer, so it knows none of them",
+		from: "internal",
+		exceptFrom: "internal/format internal/storage internal/messaging/connectors internal/system/tlsdial " +
+			"internal/delivery/order internal/delivery/host internal/engine",
+		not:    product + " internal/format internal/storage internal/messaging/connectors internal/engine",
+		reason: "the foundation serves every layer, so it knows none of them",
 	},
 	{
 		from: "spool internal/engine", not: "ingest sources sinks/* weida internal/format",
@@ -46,6 +47,10 @@ var rules = []rule{
 	{
 		from: "internal/delivery/order", not: "wab ingest sources drain sinks/* weida", except: "wab/record",
 		reason: "the drain and the daemon share the rules of order, which follow from the sinks' contract alone",
+	},
+	{
+		from: "internal/delivery/host", not: "wab ingest sources drain sinks/* weida", except: "wab/record",
+		reason: "a drain tells its host about calls to the sink, in the terms of the sinks' contract",
 	},
 	{
 		from: "internal/storage", not: product + " internal/format", except: "wab/*",
@@ -175,6 +180,7 @@ func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 		"internal/format/field":    "sinks",
 		"internal/format/opening":  "sinks/httpsink",
 		"internal/delivery/order":  "drain",
+		"internal/delivery/host":  "drain",
 		"internal/engine/account":  "internal/format/opening",
 		"internal/storage/tally":   "wab",
 		"wab/segfile":              "drain",

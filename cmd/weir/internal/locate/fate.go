@@ -120,6 +120,9 @@ func fateOfSpan(span tally.Span) Fate {
 		return Fate{State: GivenUp, Reason: "it was skipped at the limit on the backlog (sink.when_full)" + by}
 	case tally.Discarded:
 		return Fate{State: GivenUp, Reason: "an operator discarded the backlog" + by}
+	case tally.Withdrawn:
+		return Fate{State: NotRouted, Reason: "it was a copy that its source withdrew" + by +
+			". If the original is still due, weir sends another copy under the same id"}
 	case tally.Dropped:
 		return Fate{State: GivenUp, Reason: "an operator dropped its dead letter" + by}
 	case tally.Damaged, tally.Uncounted:

@@ -51,6 +51,7 @@ func pastRoutesOf(cursor cursorfile.State) (past pastRoutes) {
 	} {
 		past.finished += t.Total[kind]
 	}
+	past.finished += t.Withdrawn
 	return past
 }
 

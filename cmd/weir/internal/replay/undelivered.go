@@ -108,7 +108,7 @@ func waiting(cursor cursorfile.State) tally.Ranges {
 
 func givenUp(cursor cursorfile.State) tally.Ranges {
 	t, _ := tally.Of(cursor) // without a tally, nothing is known to be given up
-	skipped := t.Ranges(tally.Expired, tally.Discarded, tally.OverLimit)
+	skipped := t.Ranges(tally.Expired, tally.Discarded, tally.OverLimit, tally.Withdrawn)
 	forSomeSourcesOnly := tally.Ranges{{To: t.Rerouted}}
 	return tally.Union(skipped.Without(forSomeSourcesOnly), t.Ranges(tally.Dropped))
 }

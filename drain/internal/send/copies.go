@@ -1,0 +1,39 @@
+package send
+
+import (
+	"context"
+
+	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+func (s *Sender) hasCopies(records []record.Record) bool {
+	return s.Copies != nil && s.Copies.Among(records)
+}
+
+// Withdrawn says for each record whether its source has taken it back. It returns nil if that cannot be.
+func (s *Sender) Withdrawn(records []record.Record) []bool {
+	if !s.hasCopies(records) {
+		return nil
+	}
+	return s.Copies.Withdrawn(records)
+}
+
+// deliverCopies is like deliver for a batch with copies, whose source learns the outcomes. The loops leave out the
+// withdrawn records, but a source may take one back between that step and the call.
+func (c *call) deliverCopies(ctx context.Context, b sinks.Batch, own turn.Turn) []sinks.Outcome {
+	ended := c.sender.Copies.Sending(ctx, b.Records)
+	own.Wait()
+	if ended == nil {
+		const reason = "the source has withdrawn a record of the request"
+		return sinks.Same(c.records, sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: reason})
+	}
+	var valid []sinks.Outcome
+	defer func() { ended(valid) }() // the sink may panic
+	out := c.deliver(ctx, b)
+	if validOutcomes(out, c.records) {
+		valid = out
+	}
+	return out
+}

@@ -1,0 +1,88 @@
+package tracking
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// Options describes a source.
+type Options struct {
+	Source record.Source
+	// FinishesGivenUp makes a copy finished at a sink that gives it up on purpose: by a discard, for its age or at the
+	// limit of the backlog. Otherwise that ends the term, so the source stores the original again.
+	FinishesGivenUp bool
+}
+
+// Source is a source's access to its copies. It is safe for concurrent use.
+type Source struct {
+	opts        Options
+	log         *wab.Shard
+	run         uint64 // of the log
+	sinks       []*Sink
+	changed     chan struct{}
+	withdrawals chan<- struct{}
+
+	mu    *sync.Mutex   // the Tracker's
+	term  *Term         // the latest, or nil
+	calls int           // in flight, with copies of any term
+	idle  chan struct{} // closed when the last of those calls ends
+}
+
+// Begin ends the present term, and begins another. No call with one of its copies starts after until, unless that is
+// zero. It must not be called during an Append.
+func (s *Source) Begin(until time.Time) *Term {
+	stats := s.log.Stats()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.term != nil {
+		s.term.endLocked(ErrEnded)
+	}
+	s.term = newTerm(s, stats.Shard, stats.Appended, until)
+	return s.term
+}
+
+// Changed is signalled when a copy is finished or held, and when a term ends.
+func (s *Source) Changed() <-chan struct{} { return s.changed }
+
+// AwaitCalls returns once no call to a sink has a copy. After Term.End, no further copy can finish then.
+func (s *Source) AwaitCalls(ctx context.Context) error {
+	s.mu.Lock()
+	idle := s.idle
+	isIdle := s.calls == 0
+	s.mu.Unlock()
+	if isIdle {
+		return nil
+	}
+	select {
+	case <-idle:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// lastingLocked returns the term, or nil if there is none or it has ended.
+func (s *Source) lastingLocked() *Term {
+	if s.term == nil || s.term.err != nil {
+		return nil
+	}
+	return s.term
+}
+
+func (s *Source) callStartedLocked() {
+	if s.calls == 0 {
+		s.idle = make(chan struct{})
+	}
+	s.calls++
+}
+
+func (s *Source) callEndedLocked() {
+	s.calls--
+	if s.calls == 0 {
+		close(s.idle)
+	}
+}
