@@ -105,6 +105,8 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"a failed read of a cursor as the sources change":    810852657,
 		"a sink gains a source while its letters are locked": 936020896,
 		"a start fails halfway as the sources change":        787790266,
+		"a withdrawn letter follows the first of its key":    9100212,
+		"copies in a segment that the log has yet to read":   52,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, order := range turntest.Orders(testtier.Size(1, 5)) { // a bug may depend on the order of goroutines

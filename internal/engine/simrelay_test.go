@@ -102,19 +102,24 @@ func (h *history) insertRows() {
 	count := h.between(10, 120)
 	h.tell("insert rows %d to %d", r.rowCount, r.rowCount+count-1)
 	for range count {
-		added := &row{
-			number: r.rowCount, key: firstRowKey + h.random.IntN(keys), refusedWith: map[*endpoint]int{},
-			arrived: map[*endpoint]bool{}, givenUpBy: map[*endpoint]bool{},
-		}
+		added := r.addRow(firstRowKey + h.random.IntN(keys))
 		if h.random.IntN(count) < refusals {
 			status := oneOf(h, 400, 500)
 			added.refusedWith[oneOf(h, h.endpoints...)] = status
 			added.mayBeLate = status == 400 && !h.order.NeverOvertake // a dead letter is skipped
 		}
-		r.rowCount++
-		r.table = append(r.table, added)
 	}
 	r.step(h.between(1, 200))
+}
+
+func (r *relay) addRow(key int) *row {
+	added := &row{
+		number: r.rowCount, key: key,
+		refusedWith: map[*endpoint]int{}, arrived: map[*endpoint]bool{}, givenUpBy: map[*endpoint]bool{},
+	}
+	r.rowCount++
+	r.table = append(r.table, added)
+	return added
 }
 
 // deleteRow is the application's own deletion of a row.

@@ -180,14 +180,10 @@ func (w *worker) leavesPermitToLog(l *lane, now time.Time) bool {
 
 // withdraw removes the letters that their source has taken back, and reports whether there were any.
 func (w *worker) withdraw(l *lane, entries []*entry, letters []*deadletter.Letter, now time.Time) (found bool) {
-	if w.sender.Copies == nil {
-		return false
-	}
-	records := attempt{lane: l, letters: letters}.batch().Records
-	for i, isWithdrawn := range w.sender.Withdrawn(records) {
-		if isWithdrawn {
+	for i, letter := range letters {
+		if w.sender.IsWithdrawn(&letter.Record) {
 			l.queue.Remove(entries[i])
-			w.disk.withdrawn(entries[i], *letters[i], now)
+			w.disk.withdrawn(entries[i], *letter, now)
 			found = true
 		}
 	}

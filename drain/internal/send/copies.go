@@ -20,6 +20,11 @@ func (s *Sender) Withdrawn(records []record.Record) []bool {
 	return s.Copies.Withdrawn(records)
 }
 
+// IsWithdrawn is like Withdrawn for one record.
+func (s *Sender) IsWithdrawn(r *record.Record) bool {
+	return s.Copies != nil && s.Copies.IsWithdrawn(r)
+}
+
 // deliverCopies is like deliver for a batch with copies, whose source learns the outcomes. The loops leave out the
 // withdrawn records, but a source may take one back between that step and the call.
 func (c *call) deliverCopies(ctx context.Context, b sinks.Batch, own turn.Turn) []sinks.Outcome {

@@ -67,7 +67,11 @@ func (d *dispatcher) sendNext(i int, now time.Time) (again time.Time, ok bool) {
 		return time.Time{}, true
 	}
 	limit := l.CallSize(p.history)
+	before := p.Len()
 	p = d.pending.coalesce(p, limit)
+	if p.Len() > before && d.pending.withdraw(p) {
+		return time.Time{}, true
+	}
 	n := p.Fitting(limit)
 	if d.pending.block(p, n) {
 		return time.Time{}, true

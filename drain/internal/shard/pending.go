@@ -130,16 +130,26 @@ func (w *pending) followsEarlierRun(l *lane.Lane) bool {
 // expire acknowledges and counts the records of p that are withdrawn or too old, and reports whether there were any.
 // The others return to the outbox as a ready sub-batch.
 func (w *pending) expire(p *subBatch, now time.Time) bool {
-	if kept := w.withoutWithdrawn(p.List); kept.Len() < p.Len() {
-		w.keepOnly(p, kept, tally.Withdrawn)
+	if w.withdraw(p) {
 		return true
 	}
-	if kept := w.expiry.Keep(p.List, now); kept.Len() < p.Len() {
-		w.reporter.Expired(p.Len() - kept.Len())
-		w.keepOnly(p, kept, tally.Expired)
-		return true
+	kept := w.expiry.Keep(p.List, now)
+	if kept.Len() == p.Len() {
+		return false
 	}
-	return false
+	w.reporter.Expired(p.Len() - kept.Len())
+	w.keepOnly(p, kept, tally.Expired)
+	return true
+}
+
+// withdraw is like expire for the withdrawn records alone.
+func (w *pending) withdraw(p *subBatch) bool {
+	kept := w.withoutWithdrawn(p.List)
+	if kept.Len() == p.Len() {
+		return false
+	}
+	w.keepOnly(p, kept, tally.Withdrawn)
+	return true
 }
 
 func (w *pending) withoutWithdrawn(records source.List) source.List {

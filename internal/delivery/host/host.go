@@ -36,10 +36,12 @@ type Options struct {
 
 // Copies is one sink's view of the records that are copies. It is safe for concurrent use.
 type Copies interface {
-	// Among reports whether any of the records is a copy. The other methods need to be called only then.
+	// Among reports whether any of the records is a copy. Withdrawn and Sending need to be called only then.
 	Among(records []record.Record) bool
 	// Withdrawn says for each record whether its source has taken it back. It does not block.
 	Withdrawn(records []record.Record) []bool
+	// IsWithdrawn is like Withdrawn for one record, which need not be a copy.
+	IsWithdrawn(r *record.Record) bool
 	// Sending comes before a call to the sink, and may block until ctx is done. If it returns nil, the call must not be
 	// made. Otherwise the caller passes the outcomes to ended, or nil if there are no valid ones.
 	Sending(ctx context.Context, records []record.Record) (ended func([]sinks.Outcome))

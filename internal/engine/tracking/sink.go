@@ -55,6 +55,16 @@ func (s *Sink) Withdrawn(records []record.Record) []bool {
 	return answers
 }
 
+// IsWithdrawn is like Withdrawn for one record.
+func (s *Sink) IsWithdrawn(r *record.Record) bool {
+	if !s.tracker.IsTracked(r.Source) {
+		return false
+	}
+	s.tracker.mu.Lock()
+	defer s.tracker.mu.Unlock()
+	return s.termOfLocked(r, time.Now()) == nil
+}
+
 // termOfLocked returns the term of a copy, or nil if the copy is withdrawn.
 func (s *Sink) termOfLocked(r *record.Record, now time.Time) *Term {
 	term := s.tracker.byNumber[r.Source].lastingLocked()

@@ -76,3 +76,21 @@ func TestTheCountOfDeliveriesOnlyExtendsANote(t *testing.T) {
 		t.Errorf("from 1.2.0, got %+v", got)
 	}
 }
+
+func TestTheCountOfWithdrawnRecordsOnlyExtendsANote(t *testing.T) {
+	var before Tally
+	before.Add(Outcome{Kind: Accepted, Records: 100}, 0)
+	after := before.Clone()
+	after.Add(Outcome{Kind: Withdrawn, Records: 7}, 0)
+
+	const noCoverages, noCopies = 0, 0
+	emptyBackfill := make([]byte, 8)
+	want := slices.Concat(before.Note().Data, []byte{noCoverages}, emptyBackfill, []byte{noCopies, 7})
+	if got := after.Note().Data; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	got, ok := Of(cursorfile.State{Note: after.Note()})
+	if !ok || got.Withdrawn != 7 || got.Total != before.Total {
+		t.Errorf("got %+v", got)
+	}
+}
