@@ -44,7 +44,7 @@ func TestACopyIsAsFarAsItsSlowestSink(t *testing.T) {
 		first, second := w.endpoints[0], w.endpoints[1]
 		r.table[0].refusedWith[first] = namedAsBad
 		r.table[1].refusedWith[first] = namedAsBad
-		r.table[1].refusedWith[second] = 500
+		r.table[1].refusedWith[second] = 400 // which parks it
 		w.engine.Deliveries[1].Pause(true)
 		r.step(4)
 		time.Sleep(time.Minute)
