@@ -308,8 +308,8 @@ func (r *relay) store(n int) {
 		if p.sources.Has(relaySource) {
 			p.pushed += int64(len(copies))
 		}
-		if p.sources.Has(relaySource) && err == nil && !r.period.hadFault { // a crash may lose a buffered record
-			p.acked += int64(len(copies))
+		if p.sources.Has(relaySource) && err == nil {
+			p.copies += int64(len(copies))
 		}
 	}
 	if err != nil {
