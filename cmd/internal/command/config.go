@@ -37,6 +37,8 @@ type Config struct {
 	// WebhookStarter, if not nil, does the same for --webhooks.
 	// Its errors name the flag.
 	WebhookStarter func(providers []string, r StarterRequest) (Starter, error)
+	// OutboxStarter is like Starter for config init --outbox, whose value it gets. It may be nil.
+	OutboxStarter func(database string, r StarterRequest) (Starter, error)
 }
 
 // Describe names the configuration file that a command has read, which is "" for none.

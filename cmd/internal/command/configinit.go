@@ -18,6 +18,7 @@ const (
 	starterFlag  = "sink-url"
 	sinkFlag     = "sink"
 	webhooksFlag = "webhooks"
+	outboxFlag   = "outbox"
 	secretFlag   = "save-password"
 )
 
@@ -34,14 +35,18 @@ type StarterRequest struct {
 type Starter struct {
 	Text   string
 	Advice string // lines with the remaining steps, notes and warnings
-	// Secret goes into SecretFile, unless that is empty.
-	Secret, SecretFile string
-	Sample             string // the record for sink try, or "" for its default
+	// SQL has the statements that prepare a database, or is empty. It goes to standard output unless Text does.
+	SQL    string
+	Files  []SecretFile
+	Sample string // the record for sink try, or "" for its default
 	// OnlyForwards is true if the destination accepts no made-up record, so that sink try can only reach it.
 	OnlyForwards bool
 	// IsExclusive is true if sink try cannot open the sink while the daemon has it open.
 	IsExclusive bool
 }
+
+// SecretFile is a file that a new configuration needs.
+type SecretFile struct{ Name, Secret string }
 
 func (c Config) initCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -76,6 +81,13 @@ func (c Config) initCommand() *cobra.Command {
 		cmd.Flags().StringSlice(webhooksFlag, nil, "signing schemes of the providers whose webhooks to receive, "+
 			"like stripe,github")
 	}
+	if c.OutboxStarter != nil {
+		cmd.Long += " With --outbox, the configuration relays an outbox table to --sink-url, and the command prints the " +
+			"SQL that creates the tables."
+		cmd.Example += "\n  " + c.name() + " config init " + c.FileName +
+			" --outbox postgres://weir@db.example.com/app --sink-url https://api.example.com/events"
+		cmd.Flags().String(outboxFlag, "", "URL of the PostgreSQL database whose outbox table to relay")
+	}
 	return cmd
 }
 
@@ -94,17 +106,21 @@ func (c Config) runInit(cmd *cobra.Command, args []string) error {
 	}
 	isStarter := cmd.Flags().Changed(starterFlag)
 	if len(args) == 0 {
-		if err := s.saveSecret(); err != nil {
+		if err := s.saveSecrets(); err != nil {
 			return err
 		}
 		_, err := io.WriteString(cmd.OutOrStdout(), s.Text)
 		if isStarter {
+			cmd.PrintErr(s.SQL)
 			cmd.PrintErrf("save this as %s, and start with: %s --config %[1]s\n", c.FileName, c.Program)
 			cmd.PrintErr(s.Advice, c.suggestTry(c.FileName, s))
 		}
 		return err
 	}
 	if err := s.create(file); err != nil {
+		return err
+	}
+	if _, err := io.WriteString(cmd.OutOrStdout(), s.SQL); err != nil {
 		return err
 	}
 	cmd.PrintErrf("%s written; start with: %s --config %s\n", file, c.Program, shell.Word(file))
@@ -156,7 +172,11 @@ func (c Config) suggestTry(file string, s Starter) string {
 func (c Config) initial(cmd *cobra.Command, file string) (Starter, error) {
 	hasURL := cmd.Flags().Changed(starterFlag)
 	hasWebhooks := cmd.Flags().Changed(webhooksFlag)
+	hasOutbox := cmd.Flags().Changed(outboxFlag)
 	switch {
+	case hasOutbox && (hasWebhooks || !hasURL):
+		return Starter{}, Usage(fmt.Errorf("--%s needs the destination's address in --%s URL, and cannot be combined "+
+			"with --%s", outboxFlag, starterFlag, webhooksFlag))
 	case cmd.Flags().Changed(sinkFlag) && (hasWebhooks || !hasURL):
 		return Starter{}, Usage(fmt.Errorf("--%s needs --%s URL, and cannot be combined with --%s", sinkFlag,
 			starterFlag, webhooksFlag))
@@ -171,6 +191,10 @@ func (c Config) initial(cmd *cobra.Command, file string) (Starter, error) {
 	r := StarterRequest{
 		Sink: cmd.Flag(sinkFlag).Value.String(), URL: strings.TrimSpace(cmd.Flag(starterFlag).Value.String()), File: file,
 		SecretFile: cmd.Flag(secretFlag).Value.String(),
+	}
+	if hasOutbox {
+		s, err := c.OutboxStarter(strings.TrimSpace(cmd.Flag(outboxFlag).Value.String()), r)
+		return s, Usage(err)
 	}
 	if hasWebhooks {
 		providers, err := cmd.Flags().GetStringSlice(webhooksFlag)
@@ -192,17 +216,25 @@ func (s Starter) create(file string) error {
 	if err := createConfig(file, s.Text); err != nil {
 		return err
 	}
-	if err := s.saveSecret(); err != nil {
+	if err := s.saveSecrets(); err != nil {
 		return errors.Join(err, os.Remove(file))
 	}
 	return nil
 }
 
-func (s Starter) saveSecret() error {
-	if s.SecretFile == "" {
-		return nil
+// saveSecrets creates all of the files, or none.
+func (s Starter) saveSecrets() error {
+	for i, file := range s.Files {
+		err := createConfig(file.Name, file.Secret+"\n")
+		if err == nil {
+			continue
+		}
+		for _, created := range s.Files[:i] {
+			err = errors.Join(err, os.Remove(created.Name))
+		}
+		return err
 	}
-	return createConfig(s.SecretFile, s.Secret+"\n")
+	return nil
 }
 
 // fileMode keeps a new configuration file private, since secrets may be added to it.

@@ -49,35 +49,50 @@ func starter(r command.StarterRequest) (command.Starter, error) {
 	if err != nil {
 		return command.Starter{}, err
 	}
-	s := sinkStarters[d.Sink]
-	if preset := d.Text("preset"); preset != "" {
-		s = presetStarter(preset)
-	}
-	implied := map[string]string{}
-	if strings.HasPrefix(s.rest, starterJSON) { // some warnings depend on it
-		implied["sink."+d.Sink+".content_type"] = "application/json"
-	}
-	warnings, err := checkStarter(d, implied)
+	s := starterOf(d)
+	warnings, err := checkStarter(d, s.implied(d))
 	if err != nil {
 		return command.Starter{}, err
-	}
-	if d.Secret == "" {
-		s.todo += s.needsLogin
 	}
 	return command.Starter{
 		Text:   fmt.Sprintf(starterHead, s.purpose, d.Sink) + settingLines(d) + restFor(d, s.rest),
 		Advice: s.todo + remarks(d) + warnings + betterCommand(d, r),
-		Secret: d.Secret, SecretFile: secretFile,
+		Files:  secretFiles(d, secretFile),
 		Sample: sampleFor(d), IsExclusive: d.Sink == "file",
 	}, nil
 }
 
+// starterOf returns the starter for the sink of d. Its todo includes the login if d has none.
+func starterOf(d pasted.Destination) sinkStarter {
+	s := sinkStarters[d.Sink]
+	if preset := d.Text("preset"); preset != "" {
+		s = presetStarter(preset)
+	}
+	if d.Secret == "" {
+		s.todo += s.needsLogin
+	}
+	return s
+}
+
+// implied returns the settings in s.rest that some warnings depend on.
+func (s sinkStarter) implied(d pasted.Destination) map[string]string {
+	implied := map[string]string{}
+	if strings.HasPrefix(s.rest, starterJSON) {
+		implied["sink."+d.Sink+".content_type"] = "application/json"
+	}
+	return implied
+}
+
+func translateURL(r command.StarterRequest) (pasted.Destination, error) {
+	if err := pasted.CheckPrintable(r.URL, maxURLBytes); err != nil {
+		return pasted.Destination{}, err
+	}
+	return pasted.Translate(r.Sink, r.URL)
+}
+
 // translate returns the settings for the URL, and the file for its password, or "".
 func translate(r command.StarterRequest) (d pasted.Destination, secretFile string, err error) {
-	if err := pasted.CheckPrintable(r.URL, maxURLBytes); err != nil {
-		return d, "", err
-	}
-	d, err = pasted.Translate(r.Sink, r.URL)
+	d, err = translateURL(r)
 	if err != nil {
 		return d, "", err
 	}
@@ -93,9 +108,8 @@ func settingLines(d pasted.Destination) string {
 	return lines.String()
 }
 
-// restFor adapts a sinkStarter.rest: it offers no setting that d has made, and no second login.
-func restFor(d pasted.Destination, rest string) string {
-	var made []string
+// withoutOffers removes the commented settings that d has made or that are in made, and any second login.
+func withoutOffers(d pasted.Destination, text string, made ...string) string {
 	for _, s := range d.Settings {
 		made = append(made, s.Key)
 	}
@@ -103,7 +117,12 @@ func restFor(d pasted.Destination, rest string) string {
 		made = append(made, "username", "password_file", "token_file")
 	}
 	offers := regexp.MustCompile(`(?m)(^# .*\n)*^#(` + strings.Join(made, "|") + `) = .*\n`)
-	rest = offers.ReplaceAllString(rest, "")
+	return offers.ReplaceAllString(text, "")
+}
+
+// restFor adapts a sinkStarter.rest to the settings and the schema of d.
+func restFor(d pasted.Destination, rest string) string {
+	rest = withoutOffers(d, rest)
 	if d.Schema == "" {
 		return rest
 	}

@@ -52,6 +52,14 @@ func placeSecret(d *pasted.Destination, r command.StarterRequest) (file string, 
 	return file, nil
 }
 
+// secretFiles returns the file that placeSecret has chosen for d, if any.
+func secretFiles(d pasted.Destination, file string) []command.SecretFile {
+	if file == "" {
+		return nil
+	}
+	return []command.SecretFile{{Name: file, Secret: d.Secret}}
+}
+
 // freeName returns an absolute path, so that weir can start in any directory. It adds a number if the file exists,
 // because another configuration may use that.
 func freeName(name string) (string, error) {

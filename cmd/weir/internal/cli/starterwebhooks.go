@@ -95,9 +95,9 @@ func webhookStarter(providers []string, r command.StarterRequest) (command.Start
 			"127.0.0.1:%[2]d\n", name, port)
 	}
 	return command.Starter{
-		Text:   webhookHead + sources.String() + sinks.String(),
-		Advice: steps.String() + remarks(d) + warnings + pathWarning(d.Text("url")),
-		Secret: d.Secret, SecretFile: secretFile,
+		Text:         webhookHead + sources.String() + sinks.String(),
+		Advice:       steps.String() + remarks(d) + warnings + pathWarning(d.Text("url")),
+		Files:        secretFiles(d, secretFile),
 		OnlyForwards: true,
 	}, nil
 }
