@@ -368,3 +368,32 @@ tests:
               runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#other-warnings
               summary: a cannot use two
               description: Records go to the other receivers. weir status shows the last error.
+  - name: a blocked outbox pages, and an unclaimed backlog has time to be adopted
+    interval: 1m
+    input_series:
+      - series: 'weir_condition{instance="a", condition="outbox_failing", source="outbox"}'
+        values: "2x30"
+      - series: 'weir_condition{instance="a", condition="handoff_unclaimed"}'
+        values: "1x30"
+      - series: 'weir_condition{instance="b", condition="handoff_unclaimed"}'
+        values: "1x5 0x25"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: WeirOutboxBlocked
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: a, source: outbox}
+            exp_annotations:
+              runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#an-outbox-is-not-relayed
+              summary: source outbox on a is not reading its outbox
+              description: Events wait in the table. weir status gives the cause, and any SQL that fixes it.
+      - eval_time: 5m
+        alertname: WeirBacklogUnclaimed
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: WeirBacklogUnclaimed
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-hand-off-needs-attention
+              summary: weir on a sees records in the bucket that no weir delivers
+              description: A backlog is unclaimed, or an object is refused. weir status says why.

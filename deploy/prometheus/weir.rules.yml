@@ -78,6 +78,60 @@ groups:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-hub-refuses-an-edge
           summary: "the hub on {{ $labels.instance }} refuses edges, or several edges share a key"
           description: "Refused edges keep their records until their buffers are full. Run weir status for the addresses."
+      - alert: WeirOutboxBlocked
+        expr: max without (condition) (weir:condition{condition=~"outbox_failing|outbox_full"}) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#an-outbox-is-not-relayed
+          summary: "source {{ $labels.source }} on {{ $labels.instance }} is not reading its outbox"
+          description: "Events wait in the table. weir status gives the cause, and any SQL that fixes it."
+      - alert: WeirOutboxLate
+        expr: max without (condition) (weir:condition{condition=~"outbox_behind|outbox_rows_unseen"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#an-outbox-is-not-relayed
+          summary: "events of source {{ $labels.source }} on {{ $labels.instance }} do not arrive in time"
+          description: "Rows wait in the table, or are deleted before weir can see them. Run weir status."
+      - alert: WeirOutboxSlow
+        expr: max without (condition) (weir:condition{condition=~"outbox_unindexed|outbox_slow"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#an-outbox-is-not-relayed
+          summary: "the polls of source {{ $labels.source }} on {{ $labels.instance }} are slow"
+          description: "An index is missing, or a long transaction keeps finished rows. Run weir status."
+      - alert: WeirHandoffFails
+        expr: max without (condition) (weir:condition{condition=~"handoff_failing|handoff_slow"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-hand-off-needs-attention
+          summary: "weir on {{ $labels.instance }} cannot keep its backlog in the bucket"
+          description: "A loss of the disk would lose records. weir status shows the last error."
+      - alert: WeirBacklogUnclaimed
+        expr: max without (condition) (weir:condition{condition=~"handoff_unclaimed|handoff_refused"}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-hand-off-needs-attention
+          summary: "weir on {{ $labels.instance }} sees records in the bucket that no weir delivers"
+          description: "A backlog is unclaimed, or an object is refused. weir status says why."
+      - alert: WeirLeaseExpired
+        expr: max without (condition) (weir:condition{condition="handoff_lease_expired"}) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#the-hand-off-needs-attention
+          summary: "weir on {{ $labels.instance }} adopted the backlog of a weir that did not stop cleanly"
+          description: "The records of that weir's last seconds may be lost. Check its grace period and memory limit."
       - alert: WeirCertificateExpires
         expr: max without (condition) (weir:condition{condition="certificate_expiring"}) > 0
         for: 5m

@@ -241,6 +241,16 @@ var adviceElsewhere = map[string]string{
 	"items_discarded": "TestAdviceOnOTLP",
 
 	"source_unverified": "TestTheStatusTellsAStrangerASecretAndAClockApart",
+
+	"outbox_failing":     "TestAdviceOnAnOutbox",
+	"outbox_full":        "TestAdviceOnAnOutbox",
+	"outbox_behind":      "TestAdviceOnAnOutbox",
+	"outbox_unindexed":   "TestAdviceOnAnOutbox",
+	"outbox_rows_unseen": "TestAdviceOnAnOutbox",
+
+	"handoff_failing":   "TestAdviceOnTheHandoff",
+	"handoff_unclaimed": "TestAdviceOnTheHandoff",
+	"handoff_refused":   "TestAdviceOnTheHandoff",
 }
 
 // adviceWithoutSteps has the conditions whose remedy names no command and no setting, and what ends them.
@@ -262,6 +272,10 @@ var adviceWithoutSteps = map[string]string{
 	"delivery_stopped":     "delivery restarts by itself",
 	"sink_hangs":           "the calls return",
 	"sink_fallback":        "the preferred transport works again",
+
+	"outbox_slow":           "the database answers quickly again",
+	"handoff_slow":          "the bucket keeps up again",
+	"handoff_lease_expired": "ten minutes",
 }
 
 func drainSetting(lines string) func(*site) { return func(s *site) { s.drain = lines } }

@@ -5,9 +5,12 @@ package operations
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +24,9 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
@@ -283,6 +288,56 @@ func TestPageListsTheReceivers(t *testing.T) {
 	if eval[bool](v, `document.getElementById("uplink").hidden || document.documentElement.scrollWidth > 390`) {
 		t.Error("the table is hidden, or makes the page wider than a phone")
 	}
+}
+
+// A proxy adds the two features to the status of a real daemon, with markup in each text that a server can choose.
+func TestPageShowsAnOutboxAndTheHandoff(t *testing.T) {
+	chromium := browser(t)
+	t.Chdir(t.TempDir())
+	p, addr := weirtest.StartWithPage(t, "weir-data")
+	const markup = "<img src=x>"
+	st := statusWithOutboxAndHandoff(t, markup)
+	routes := http.NewServeMux()
+	routes.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr}))
+	routes.HandleFunc("/api/v1/status", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(st) // the browser may have gone
+	})
+	proxy := httptest.NewServer(routes)
+	defer proxy.Close()
+
+	v := view{t: t, ctx: chromium, log: p.Log}
+	v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile), chromedp.Navigate(proxy.URL))
+	v.awaitRefreshes(1)
+	shown := eval[string](v, "document.body.innerText")
+	for _, want := range []string{
+		"standby; " + markup + `\u202e holds the lease`, "about 1,200", "+ withdrawn",
+		"204 records", "37 records; the oldest has waited 1 s", "2: 0 adopted, 1 unclaimed", markup + ": no sink",
+	} {
+		if !strings.Contains(shown, want) {
+			t.Errorf("the page lacks %q:\n%s", want, shown)
+		}
+	}
+	if eval[bool](v, `document.images.length > 0 || document.documentElement.scrollWidth > 390`) {
+		t.Error("the page obeys the markup, or is wider than a phone")
+	}
+}
+
+func statusWithOutboxAndHandoff(t *testing.T, text string) (st admin.Status) {
+	if err := launch.Admin("weir-data/admin.sock").Call(t.Context(), http.MethodGet, "/api/v1/status", &st); err != nil {
+		t.Fatal(err)
+	}
+	st.Sinks[0].Balance.Withdrawn = 3
+	st.Sources = append(st.Sources, admin.SourceState{Name: "outbox", Type: "outbox", Outbox: &admin.Outbox{
+		Table: "outbox", Role: admin.OutboxStandby, Holder: text + "\u202e", EstimatedRows: 1200, Warnings: []string{text},
+	}})
+	st.Handoff = &admin.Handoff{
+		CopiedRecords: 204, UncopiedRecords: 37, UncopiedAgeSeconds: 1, ListedAt: new(time.Now()), OtherBacklogs: 2,
+		UnclaimedBacklogs: 1, Backlogs: []admin.HandoffBacklog{
+			{Name: text, State: admin.BacklogNoSink}, {Name: strings.Repeat("long", 20), State: admin.BacklogHeld},
+		},
+	}
+	return st
 }
 
 // TestOwnersPage operates the weir open page with the keyboard, then checks that the page notices

@@ -316,6 +316,7 @@ func TestRunbookProcedures(t *testing.T) {
 		"A hub does not take records", "A hub refuses an edge", // in ../fleet
 		"An order key is stuck",                    // in ../commands
 		"A stage is stalled", "Nobody can connect", // in ../../internal/daemon
+		"An outbox is not relayed", "The hand-off needs attention", // with the build tag servers
 	}
 	withoutProcedure := []string{ // they diagnose, and link to other pages
 		"weir is down", "weir keeps restarting", "A source refuses senders", "The disk fails or is slow", "Tailed files",

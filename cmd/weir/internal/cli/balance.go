@@ -78,6 +78,9 @@ func printBalance(w io.Writer, b *admin.Balance) {
 	fmt.Fprintf(w, "balance\t%s%d stored = %d delivered + %s%d waiting\n", cmp.Or(about, atLeast), b.Stored, b.Delivered,
 		about, b.Waiting)
 	fmt.Fprintf(w, "\t+ %d parked + %d dead + %s%d given up\n", b.Parked, b.Dead, atLeast, b.GivenUp)
+	if b.Withdrawn > 0 {
+		fmt.Fprintf(w, "\t+ %d withdrawn\n", b.Withdrawn)
+	}
 	if b.Unknown > 0 {
 		fmt.Fprintf(w, "\t+ %d unknown\n", b.Unknown)
 	}

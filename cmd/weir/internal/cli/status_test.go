@@ -46,3 +46,26 @@ func TestAWaitCountsAParkedRecordOnceAndSaysWhy(t *testing.T) {
 		t.Error(&out)
 	}
 }
+
+func TestStatusShowsTextFromADatabaseOrBucketAsText(t *testing.T) {
+	st := admin.Status{
+		Sources: []admin.SourceState{{Name: "outbox", Type: "outbox", Outbox: &admin.Outbox{
+			Table: "outbox", Role: admin.OutboxStandby, Holder: "pod\x1b[2J\n1", EstimatedRows: 12,
+		}}},
+		Sinks: []admin.SinkState{{Balance: admin.Balance{Since: time.Now(), Stored: 3, Withdrawn: 3}}},
+		Handoff: &admin.Handoff{
+			CopiedRecords: 204, UncopiedRecords: 37, UncopiedAgeSeconds: 1, ListedAt: new(time.Now()),
+			OtherBacklogs: 2, UnclaimedBacklogs: 1,
+		},
+	}
+	var out strings.Builder
+	must(t, printStatus(&out, st, time.Now()))
+	for _, want := range []string{
+		`table outbox, standby; pod\x1b[2J\n1 holds the lease`, "about 12 rows waiting", "+ 3 withdrawn",
+		"204 records copied, 37 not yet (1 s); 2 other backlogs, 1 unclaimed",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the status lacks %s:\n%s", want, &out)
+		}
+	}
+}

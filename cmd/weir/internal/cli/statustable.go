@@ -58,6 +58,7 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 	printLetterFiles(w, &st)
 	fmt.Fprintln(w)
 	printFileSystem(w, st.FileSystem)
+	printHandoff(w, st.Handoff)
 	fmt.Fprintf(w, "replay\t%s\n", describeRetention(st.Retention, now))
 	for _, r := range st.Replays {
 		fmt.Fprintf(w, "replaying\t%s\n", describeReplay(r, now))
@@ -80,6 +81,9 @@ func printStatus(out io.Writer, st admin.Status, now time.Time) error {
 		if s.TakesRequests() {
 			fmt.Fprintf(w, "%s source\t%s, %s; %s, %d refused, %d asked to retry\n", s.Name, s.Listen,
 				units.Count(s.Connections, "connection"), describeStored(s.HTTPSource), s.Refused, s.Failed+s.Busy)
+		}
+		if s.Outbox != nil {
+			printOutbox(w, s.Name, s.Outbox)
 		}
 		if n := s.RefusedSignatures; n != nil {
 			fmt.Fprintf(w, "signatures\t%s refused %d missing, %d mismatched, %d expired\n", s.Name,

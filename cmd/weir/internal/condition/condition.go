@@ -45,6 +45,7 @@ var kinds = []kind{
 	{"cannot_append", refusing},
 	{"source_unreachable", refusing | stall},
 	{"source_stalled", accepted | stall},
+	{"outbox_failing", accepted},
 	{"source_refusing", accepted},
 	{"followed_lines_lost", accepted | loss},
 	{"followed_path", accepted},
@@ -65,6 +66,7 @@ var kinds = []kind{
 	{"paused", delivered | delays},
 	{"delivery_held", delivered | delays},
 	{"delivery_failing", delivered | delays},
+	{"outbox_full", delivered},
 	{"read_failing", delivered},
 	{"records_damaged", delivered | loss},
 	{"records_unknown", delivered | loss},
@@ -75,6 +77,9 @@ var kinds = []kind{
 	{"parked", delivered},
 	{"behind", delivered | delays},
 	{"busy_keys", delivered},
+	{"outbox_behind", delivered},
+	{"outbox_rows_unseen", delivered},
+	{"handoff_unclaimed", delivered},
 	{"unreadable", delivered},
 	{"removed_sink_letters", delivered},
 	{"items_discarded", delivered | loss},
@@ -82,6 +87,12 @@ var kinds = []kind{
 	{"field_unmatched", delivered},
 	{"sink_hangs", delivered},
 	{"sink_fallback", 0},
+	{"outbox_unindexed", 0},
+	{"outbox_slow", 0},
+	{"handoff_failing", 0},
+	{"handoff_slow", 0},
+	{"handoff_refused", 0},
+	{"handoff_lease_expired", 0},
 
 	{"housekeeper_stalled", space | stall},
 	{"filling", space},
@@ -194,6 +205,8 @@ func Judge(st *admin.Status, facts Facts) {
 	j.sources()
 	j.fleet()
 	j.followedFiles()
+	j.outboxes()
+	j.handoff()
 	for _, s := range j.sinks() {
 		s.progress()
 		s.stuckKeys()

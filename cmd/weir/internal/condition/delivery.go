@@ -299,10 +299,14 @@ func (j *judge) goodDelivery() string {
 	for _, s := range j.sinks() {
 		b := s.state.Balance
 		underWay = underWay || b.Waiting > 0
-		complete = complete && b.Delivered == b.Stored && !s.Losses.Uncounted
+		complete = complete && b.Delivered+b.Withdrawn == b.Stored && !s.Losses.Uncounted
 	}
 	hidesUnreadText := files.UnreadablePaths > 0 && files.Remainder() == ""
-	isUnknown := j.st.Stale || j.has("source_stalled") || hidesUnreadText
+	rowsWait, areRowsUnknown := j.tableRows()
+	isAdopted, isUnclaimed := j.bucketWaits()
+	underWay = underWay || rowsWait || isAdopted
+	mayWaitElsewhere := areRowsUnknown || isUnclaimed
+	isUnknown := j.st.Stale || j.has("source_stalled") || hidesUnreadText || mayWaitElsewhere
 	switch {
 	case !underWay && isUnknown:
 		return "The backlog is empty."

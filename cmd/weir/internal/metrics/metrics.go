@@ -164,7 +164,10 @@ var series = []seriesDef{
 // sinkSeries lists the delivery series. With several sinks, the sink's name is added as the last
 // label.
 var sinkSeries = []seriesDef{
-	{"weir_balance_records", "The parts of the sink's balance. Their sum is what was stored for it.", []string{"state"}},
+	{
+		"weir_balance_records", "The parts of the sink's balance. Their sum is what was stored for it. The state " +
+			"withdrawn appears only once an outbox or the hand-off is used.", []string{"state"},
+	},
 	{"weir_given_up_records", "Records that will never be delivered, by cause.", []string{"cause"}},
 	{"weir_receiver_state", "1 for the current state of each URL of a weida sink.", []string{"receiver", "state"}},
 	{"weir_receiver_home", "1 for the URL that gets a weida sink's ordered records.", []string{"receiver"}},
@@ -270,6 +273,8 @@ func describe(several bool) map[string]*prometheus.Desc {
 		}
 	}
 	add(series)
+	add(outboxSeries)
+	add(handoffSeries)
 	if several {
 		add(sinkSeries, "sink")
 		add(multiSinkSeries)
@@ -326,6 +331,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		for cause, n := range s.RefusedSignatures {
 			count("weir_source_refused_signatures_total", n, s.Name, cause)
 		}
+		if s.Outbox != nil {
+			collectOutbox(s.Name, s.Outbox, gauge, count)
+		}
+	}
+	if st.Handoff != nil {
+		collectHandoff(st.Handoff, gauge, count)
 	}
 	for _, hub := range st.Hubs {
 		connected, backlog := hub.Totals()
@@ -369,6 +380,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			collectSinkBacklog(&st.Sinks[i], gauge)
 		}
 		collectSink(&st.Sinks[i], name, gauge, count)
+		if n := st.Sinks[i].Balance.Withdrawn; n > 0 || canWithdraw(&st) {
+			gauge("weir_balance_records", float64(n), append([]string{"withdrawn"}, name...)...)
+		}
 		ch <- c.histogram("weir_sink_request_seconds", requestTimes[i], name...)
 		for n, h := range times[i] {
 			labels := append([]string{strconv.Itoa(n)}, name...)
@@ -395,6 +409,11 @@ func collectConditions(all []admin.Condition, gauge func(string, float64, ...str
 			gauge("weir_condition", 0, name, "", "")
 		}
 	}
+}
+
+// canWithdraw reports whether a feature is on that can take records back.
+func canWithdraw(st *admin.Status) bool {
+	return st.Handoff != nil || slices.ContainsFunc(st.Sources, func(s admin.SourceState) bool { return s.Outbox != nil })
 }
 
 func collectBalance(b *admin.Balance, sink []string, gauge func(string, float64, ...string)) {

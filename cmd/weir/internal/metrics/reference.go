@@ -70,6 +70,8 @@ func Reference(w io.Writer) error {
 		}
 	}
 	table("The WAL and its producers", series)
+	table("Outbox sources", outboxSeries)
+	table("The hand-off", handoffSeries)
 	table("Delivery", sinkSeries)
 	table("Delivery to several sinks", multiSinkSeries)
 	b.WriteString("\nWith [several sinks](../guides/routing.md) " +
@@ -88,7 +90,8 @@ func sample() Source {
 				HTTPSource: &admin.HTTPSource{},
 				Hubs:       make([]admin.Hub, 1),
 				FileSource: &admin.FileSource{},
-				Sources:    []admin.SourceState{{RefusedSignatures: admin.NoRefusedSignatures()}},
+				Sources:    []admin.SourceState{{RefusedSignatures: admin.NoRefusedSignatures(), Outbox: &admin.Outbox{}}},
+				Handoff:    &admin.Handoff{},
 				Producers:  admin.Producers{Frames: map[string]uint64{"": 0}, Nacks: map[string]uint64{"": 0}},
 			}
 		},

@@ -197,6 +197,7 @@ function balance(sink, named) {
 		["stored", b.stored, about || atLeast], ["= delivered", b.delivered], ["+ waiting", b.waiting, about],
 		["+ parked", b.parked], ["+ dead", b.dead], ["+ given up", b.given_up, atLeast],
 	];
+	if (b.withdrawn > 0) terms.push(["+ withdrawn", b.withdrawn]);
 	if (b.unknown > 0) terms.push(["+ unknown", b.unknown]);
 	const progress = [b.waiting > 0 ? `${about}${records(b.waiting)} waiting; the oldest is ${time(sink.oldest_age_seconds)} old.` : "No backlog."];
 	if (sink.fresh_stopped_by) progress.push("New records are not sent first at present.");
@@ -279,7 +280,51 @@ function receivers(st) {
 	$("receivers").replaceChildren(head, ...rows);
 }
 
+/**
+ * outboxes shows each outbox table, and which weir relays it.
+ * @param {Record<string, any>} st
+ */
+function outboxes(st) {
+	const sources = st.sources.filter(s => s.outbox);
+	$("outbox").hidden = sources.length === 0;
+	pairs("tables", sources.flatMap(({ name, outbox: o }) => {
+		const roles = { relaying: `relaying as ${o.name}`, standby: `standby; ${o.holder} holds the lease` };
+		const oldest = o.oldest_row_seconds > 0 ? `; the oldest is ${time(o.oldest_row_seconds)} old` : "";
+		const hasSeenTable = o.role in roles;
+		return [
+			["Table", visible(o.table) + (sources.length > 1 ? `, source ${name}` : "")],
+			["Role", visible(roles[o.role] ?? o.role)],
+			hasSeenTable ? ["Waiting rows", `about ${count(o.estimated_rows)}${oldest}`] : null,
+			o.role === "relaying" ? ["Rows read", `${count(o.open_rows)} open, ${count(o.held_rows)} held, ${count(o.dead_rows)} dead; ${count(o.finished_rows)} finished since startup`] : null,
+			...(o.warnings ?? []).map(text => ["Warning", visible(text)]),
+		];
+	}));
+}
+
+/**
+ * handoff shows which records would outlive the disk, and the backlogs of other weirs.
+ * @param {Record<string, any> | undefined} h
+ */
+function handoff(h) {
+	$("handoff").hidden = !h;
+	if (!h) return;
+	const shown = 5;
+	const oldest = h.uncopied_records > 0 ? `; the oldest has waited ${time(h.uncopied_age_seconds)}` : "";
+	const others = `${count(h.other_backlogs)}: ${count(h.adopted_backlogs)} adopted, ${count(h.unclaimed_backlogs)} unclaimed`;
+	const backlog = b => ["Backlog", visible(`${b.name}: ${b.state.replace("_", " ")}`)];
+	pairs("bucket", [
+		["Bucket", visible(h.target)],
+		["Copied", records(h.copied_records)],
+		["Not yet copied", records(h.uncopied_records) + oldest],
+		["Other backlogs", h.listed_at ? others : "not listed yet"],
+		...(h.backlogs ?? []).slice(0, shown).map(backlog),
+		h.adoptions ? ["Adoptions", `${count(h.adoptions)} with ${records(h.adopted_records)} since startup; ${count(h.expired_adoptions)} from an expired lease`] : null,
+	]);
+}
+
 function details(st) {
+	outboxes(st);
+	handoff(st.handoff);
 	receivers(st);
 	fleet(st);
 	pairs("sink", st.sinks.flatMap(k => {
@@ -308,7 +353,7 @@ function details(st) {
 		["Refused by the log", records(sum(st, s => s.refused_records)) + " since startup"],
 	]);
 	pairs("sources", st.sources.flatMap(s => [
-		[s.name, s.listen + (["socket", "tls"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests - s.deduplicated_requests)} stored, ${count(s.deduplicated_requests)} deduplicated, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
+		[s.name, s.listen + (["socket", "tls", "outbox"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests - s.deduplicated_requests)} stored, ${count(s.deduplicated_requests)} deduplicated, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
 		s.refused_signatures ? ["Refused signatures", `${count(s.refused_signatures.missing)} missing, ${count(s.refused_signatures.mismatch)} mismatched, ${count(s.refused_signatures.expired)} expired`] : null,
 		s.last_refusal ? ["Last refusal", `${s.last_refusal.reason} (${time((Date.now() - Date.parse(s.last_refusal.time)) / 1000)} ago)`] : null,
 	]).concat((st.file_source?.sources ?? []).map((f, _, all) =>

@@ -1,0 +1,135 @@
+package condition
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/base/units"
+)
+
+const (
+	// slowUpload is how much longer than two intervals a record may wait for its copy.
+	slowUpload = 5 * time.Second
+	// unclaimedAfter is longer than a healthy weir needs to list the bucket and adopt a backlog.
+	unclaimedAfter = time.Minute
+	// expiredLeaseShown is how long an adoption from an expired lease is a condition.
+	expiredLeaseShown = 10 * time.Minute
+)
+
+func (j *judge) handoff() {
+	h := j.st.Handoff
+	if h == nil {
+		return
+	}
+	j.copies(h)
+	j.unclaimedBacklogs(h)
+	j.refusedObjects(h)
+	j.expiredLeases(h)
+}
+
+// copies finds out whether this weir's own records would outlive its disk.
+func (j *judge) copies(h *admin.Handoff) {
+	uncopied := units.Count(h.UncopiedRecords, "record")
+	cause := ""
+	if h.Failure != "" {
+		cause = lastError(admin.Printable(h.Failure))
+	}
+	age := seconds(h.UncopiedAgeSeconds)
+	isSlow := age > 2*seconds(h.IntervalSeconds)+slowUpload
+	switch {
+	case h.IncompleteStop:
+		j.add(admin.Condition{
+			Name: "handoff_failing", Level: admin.Bad,
+			Fact:   "weir is stopping, and could not copy " + uncopied + " to the bucket.",
+			Remedy: cause + "Keep the data directory, and start weir on it again",
+		})
+	case h.Failure != "":
+		since := ""
+		if h.FailingSince != nil {
+			since = " " + j.since(*h.FailingSince)
+		}
+		j.add(admin.Condition{
+			Name: "handoff_failing", Level: admin.Warn,
+			Fact: "The hand-off has been failing" + since + ".",
+			Remedy: cause + "Acks and deliveries continue, but a loss of the disk would lose " + uncopied +
+				". Check the bucket, handoff.url and the credentials",
+		})
+	case isSlow:
+		j.add(admin.Condition{
+			Name: "handoff_slow", Level: admin.Warn,
+			Fact: fmt.Sprintf("The hand-off is %s behind.", units.RoundTime(age)),
+			Remedy: "Acks and deliveries continue, but a loss of the disk would lose " + uncopied +
+				". Check the bucket's latency, and the bandwidth to it",
+		})
+	}
+}
+
+// unclaimedBacklogs reports a backlog for another sink at once, because waiting does not help there.
+func (j *judge) unclaimedBacklogs(h *admin.Handoff) {
+	age := seconds(h.UnclaimedAgeSeconds)
+	isOld := h.UnclaimedBacklogs > 0 && age >= unclaimedAfter
+	if !isOld && h.BacklogsWithoutSink == 0 {
+		return
+	}
+	j.add(admin.Condition{
+		Name: "handoff_unclaimed", Level: admin.Warn,
+		Fact:   "No weir is delivering " + units.Count(h.UnclaimedBacklogs, "backlog") + " in the bucket.",
+		Remedy: "The records are safe there. " + adviceOnUnclaimed(h),
+	})
+}
+
+func adviceOnUnclaimed(h *admin.Handoff) string {
+	first := func(state string) int {
+		return slices.IndexFunc(h.Backlogs, func(b admin.HandoffBacklog) bool { return b.State == state })
+	}
+	if at := first(admin.BacklogNoSink); at >= 0 {
+		b := h.Backlogs[at]
+		return fmt.Sprintf("One is for a sink named %q of type %q, which this weir lacks. Start a weir with that sink "+
+			"and the same handoff.url", b.Sink, b.SinkType)
+	}
+	switch {
+	case h.AdoptionWaits == admin.AdoptionWaitsForSink:
+		return "weir adopts them once its sink delivers again: check the endpoint, and whether delivery is paused"
+	case h.AdoptionWaits == admin.AdoptionWaitsForRoom:
+		return "weir adopts them once it has room: requeue or drop dead letters, or give the log more space"
+	case first(admin.BacklogRefused) >= 0:
+		return "This weir cannot read one of their objects: start a weir that can"
+	}
+	return "weir adopts one backlog after another, and weir status --json lists them"
+}
+
+func (j *judge) refusedObjects(h *admin.Handoff) {
+	if h.RefusedObjects == 0 {
+		return
+	}
+	j.add(admin.Condition{
+		Name: "handoff_refused", Level: admin.Warn,
+		Fact: "weir cannot use " + units.Count(h.RefusedObjects, "object") + " in the bucket, and deletes no such object.",
+		Remedy: "For example, " + admin.Printable(h.LastRefusal) + ". Add a missing key, or upgrade weir. Move a " +
+			"damaged or foreign object out of the prefix",
+	})
+}
+
+func (j *judge) expiredLeases(h *admin.Handoff) {
+	last := h.LastExpiredAdoption
+	if last == nil || j.Now.Sub(*last) >= expiredLeaseShown {
+		return
+	}
+	j.add(admin.Condition{
+		Name: "handoff_lease_expired", Level: admin.Warn,
+		Fact: fmt.Sprintf("weir adopted a backlog from an expired lease %s ago.", units.RoundTime(j.Now.Sub(*last))),
+		Remedy: "Its owner did not stop cleanly, so the records of its last seconds may be lost. Find out whether it " +
+			"crashed, or was killed after too short a grace period. This warning ends after ten minutes",
+	})
+}
+
+// bucketWaits reports whether the bucket has records that this weir delivers, or that no weir does.
+func (j *judge) bucketWaits() (isAdopted, isUnclaimed bool) {
+	h := j.st.Handoff
+	if h == nil {
+		return false, false
+	}
+	return h.AdoptedBacklogs > 0, h.UnclaimedBacklogs > 0
+}

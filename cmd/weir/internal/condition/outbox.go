@@ -1,0 +1,138 @@
+package condition
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/base/units"
+)
+
+const (
+	// oldRowAfter is how long a row may be due before its outbox is behind.
+	oldRowAfter = time.Minute
+	slowPoll    = 50 * time.Millisecond
+)
+
+// outboxJudge judges one source that relays an outbox table. A standby is healthy.
+type outboxJudge struct {
+	*judge
+	source string
+	outbox *admin.Outbox
+}
+
+func (j *judge) outboxes() {
+	for _, s := range j.st.Sources {
+		if s.Outbox == nil {
+			continue
+		}
+		o := outboxJudge{judge: j, source: s.Name, outbox: s.Outbox}
+		o.failure()
+		o.limit()
+		o.oldRows()
+		o.polls()
+		o.unseenRows()
+	}
+}
+
+// table names the table in a sentence.
+func (o outboxJudge) table() string { return fmt.Sprintf("table %q", o.outbox.Table) }
+
+// failure ends its remedy with the problem, because that ends with the SQL that solves it.
+func (o outboxJudge) failure() {
+	if o.outbox.Role != admin.OutboxFailing {
+		return
+	}
+	o.add(admin.Condition{
+		Name: "outbox_failing", Level: admin.Bad, Source: o.source,
+		Fact:   fmt.Sprintf("Source %s cannot relay the %s.", o.source, o.table()),
+		Remedy: "The rows stay in the table, and weir keeps trying. The cause: " + admin.Printable(o.outbox.Problem),
+	})
+}
+
+func (o outboxJudge) limit() {
+	if o.outbox.Limit == "" {
+		return
+	}
+	limit := "its limit of " + o.outbox.Limit
+	raise := ""
+	if o.outbox.Limit == "max_rows" {
+		limit = fmt.Sprintf("source.outbox.max_rows (%d)", o.outbox.MaxRows)
+		raise = " To read further meanwhile, raise source.outbox.max_rows and restart weir."
+	}
+	cause := "A sink is not confirming its rows."
+	if key := o.outbox.StuckKey; key != "" {
+		cause = fmt.Sprintf("Order key %q has the longest queue, at sink %s.", key, o.outbox.StuckSink)
+	}
+	o.add(admin.Condition{
+		Name: "outbox_full", Level: admin.Bad, Source: o.source, Personal: o.outbox.StuckKey != "",
+		Fact:   fmt.Sprintf("Source %s has reached %s, so later rows are not read.", o.source, limit),
+		Remedy: cause + raise + " Repair the endpoint, or drop the rows that it refuses: weir deadletter list shows them",
+	})
+}
+
+func (o outboxJudge) oldRows() {
+	var linger time.Duration // a row waits for its slowest sink
+	for _, s := range o.sinks() {
+		if len(s.state.Sources) == 0 || slices.Contains(s.state.Sources, o.source) {
+			linger = max(linger, s.Linger)
+		}
+	}
+	age := seconds(o.outbox.OldestRowSeconds)
+	if age-linger < oldRowAfter {
+		return
+	}
+	o.add(admin.Condition{
+		Name: "outbox_behind", Level: admin.Warn, Source: o.source,
+		Fact: fmt.Sprintf("The oldest row of the %s has waited for %s.", o.table(), units.RoundTime(age)),
+		Remedy: fmt.Sprintf("The table has about %s, and each stays until every sink has confirmed it. If the number "+
+			"does not fall, check the endpoint", units.Count(o.outbox.EstimatedRows, "waiting row")),
+	})
+}
+
+// polls reports only the missing index if that explains a slow poll.
+func (o outboxJudge) polls() {
+	took := seconds(o.outbox.PollSeconds)
+	switch {
+	case o.outbox.MissingIndex != "":
+		o.add(admin.Condition{
+			Name: "outbox_unindexed", Level: admin.Warn, Source: o.source,
+			Fact:   fmt.Sprintf("No index serves the polls of the %s.", o.table()),
+			Remedy: "Each poll gets slower as the table grows. Run this SQL: " + admin.Printable(o.outbox.MissingIndex),
+		})
+	case took > slowPoll:
+		o.add(admin.Condition{
+			Name: "outbox_slow", Level: admin.Warn, Source: o.source,
+			Fact: fmt.Sprintf("A poll of the %s takes %d ms.", o.table(), took.Milliseconds()),
+			Remedy: "weir polls less often, so events arrive later. A long transaction keeps VACUUM from removing " +
+				"finished rows: look for one in pg_stat_activity, and check the database's load and distance",
+		})
+	}
+}
+
+func (o outboxJudge) unseenRows() {
+	if o.outbox.UnseenRows == 0 {
+		return
+	}
+	o.add(admin.Condition{
+		Name: "outbox_rows_unseen", Level: admin.Warn, Source: o.source,
+		Fact: fmt.Sprintf("The %s has had %s, but weir has seen none.", o.table(),
+			units.Count(o.outbox.UnseenRows, "inserted row")),
+		Remedy: "A row that is deleted in the transaction that inserts it is never delivered. Remove the DELETE from " +
+			"the application, because weir finishes each row itself",
+	})
+}
+
+// tableRows reports whether rows wait in an outbox table, and whether weir cannot tell for some table.
+func (j *judge) tableRows() (wait, areUnknown bool) {
+	for _, s := range j.st.Sources {
+		if o := s.Outbox; o != nil {
+			isRelay := o.Role == admin.OutboxRelaying
+			hasRows := isRelay && o.EstimatedRows > int64(o.DeadRows)
+			wait = wait || hasRows
+			areUnknown = areUnknown || !isRelay
+		}
+	}
+	return wait, areUnknown
+}
