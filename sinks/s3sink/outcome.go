@@ -12,12 +12,10 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"github.com/weir-agent/weir/internal/system/s3client"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/setup"
 )
-
-// regionHeader is the response header in which AWS reports a bucket's region.
-const regionHeader = "X-Amz-Bucket-Region"
 
 // outcomeOf maps the result of an attempt to the batch's outcome. c is nil if the attempt failed
 // before it had a client.
@@ -55,7 +53,7 @@ func outcomeOf(err error, c *client) sinks.Outcome {
 		return outcome(verdictOf("", status), status, strconv.Itoa(status)+": "+resp.Err.Error())
 	}
 	text := strconv.Itoa(status) + " " + apiErr.ErrorCode() + ": " + apiErr.ErrorMessage()
-	if region := header.Get(regionHeader); c != nil && region != "" && region != c.region {
+	if region := header.Get(s3client.RegionHeader); c != nil && region != "" && region != c.region {
 		text = strconv.Itoa(status) + " " + apiErr.ErrorCode() + ": the bucket is in the region " + region +
 			", not in " + c.region
 	}

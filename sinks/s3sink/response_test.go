@@ -19,6 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"pgregory.net/rapid"
 
+	"github.com/weir-agent/weir/internal/system/s3client"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 	"github.com/weir-agent/weir/sinks/sinktest"
@@ -335,7 +336,7 @@ func TestResponseBodyIsBounded(t *testing.T) {
 
 func TestResponseHeaderIsBounded(t *testing.T) {
 	s := scripted(t, Options{}, func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("ETag", `"`+strings.Repeat("x", 2*maxResponseHeaderBytes)+`"`)
+		w.Header().Set("ETag", `"`+strings.Repeat("x", 2*s3client.MaxResponseHeaderBytes)+`"`)
 	})
 	if o := s.Deliver(t.Context(), sinktest.Batch("b", 1))[0]; o.Verdict != sinks.Retry ||
 		!strings.Contains(o.Reason, "headers exceeded") {
