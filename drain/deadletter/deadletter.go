@@ -17,8 +17,8 @@
 //
 // While one process has the store open, others may open it with Options.ReadOnly.
 //
-// The in-memory index uses about 70 bytes per letter. Each letter is charged at least
-// minLetterBytes, so the index needs at most 70 MiB per GiB of Options.MaxBytes. Payloads are read
+// The in-memory index uses about 80 bytes per letter. Each letter is charged at least
+// minLetterBytes, so the index needs at most 80 MiB per GiB of Options.MaxBytes. Payloads are read
 // one at a time.
 package deadletter
 
@@ -115,6 +115,9 @@ const (
 
 // Store is an open dead-letter store. It is safe for concurrent use.
 type Store struct {
+	//lint:ignore U1000 Package hidden reaches it through a promoted method.
+	placeIndex
+
 	fs        vfs.FS
 	opts      Options
 	limits    *threshold.Set
@@ -146,6 +149,7 @@ type Store struct {
 	total      amounts // of the letters in the index
 	byShard    map[int32]*amounts
 	version    uint64      // incremented by each requeue
+	changes    uint64      // incremented when a letter enters or leaves the index
 	changed    event.Event // fires on requeue and on Close
 	damages    int
 	lost       int64
@@ -170,6 +174,11 @@ type entry struct {
 	shard    int32
 	wait     wait
 	kind     Kind
+
+	// These say where its record was in the log.
+	source  record.Source
+	index   uint32
+	segment uint64
 }
 
 // charge returns how many bytes the letter counts against MaxBytes.
@@ -197,6 +206,7 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 		limits: limits, fileBytes: int64(limits.Of(threshold.QueueFileBytes)),
 		firstFile: uint64(max(0, time.Now().UnixMicro())),
 	}
+	s.offerPlaces()
 	if !opts.ReadOnly {
 		var err error
 		if s.lock, err = fsys.Lock(lockName); err != nil {

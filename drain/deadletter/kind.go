@@ -103,6 +103,7 @@ func (s *Store) InShard(shard int, kinds ...Kind) Amount {
 
 // countLocked adds the letter of e, or takes it away if n is -1. The caller holds mu.
 func (s *Store) countLocked(e entry, n int64) {
+	s.changes++
 	change := Amount{Letters: n, Bytes: n * int64(e.bytes), Charged: n * e.charge(), LogBytes: n * int64(e.logBytes)}
 	s.total[e.kind] = s.total[e.kind].plus(change)
 	ofShard := s.byShard[e.shard]

@@ -24,6 +24,7 @@ func entryOf(l *Letter, at uint32) keyedEntry {
 	return keyedEntry{keyOf(l.ID), entry{
 		at: at, bytes: uint32(letterBytes(l)), logBytes: uint32(segment.RecordBytesFrom(l.Source, len(l.Payload))),
 		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l), kind: l.Kind(),
+		source: l.Source, index: uint32(l.Index), segment: segmentNumber(l.Segment),
 	}}
 }
 
