@@ -8,5 +8,6 @@ import "github.com/weir-agent/weir/internal/setting"
 func Default() Options {
 	var o Options
 	setting.Complete(section, &o)
+	o.HeaderFields = nil // with a new pointer for each call, no two results would be equal
 	return o
 }

@@ -48,3 +48,10 @@ func TestTheIDHeaderCannotBeSet(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestTheDefaultOptionsEqualThemselves(t *testing.T) {
+	first, second := Default(), Default()
+	if first != second {
+		t.Errorf("%+v differs from %+v", first, second)
+	}
+}

@@ -53,3 +53,10 @@ func TestBadHeaderFieldsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestTheDefaultOptionsEqualThemselves(t *testing.T) {
+	first, second := Default(), Default()
+	if first != second {
+		t.Errorf("%+v differs from %+v", first, second)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 // certifiedHub starts a hub that authorizes what the CA has certified.
@@ -94,4 +95,32 @@ func TestAKeyThatIsSharedOnPurposeRaisesNoWarning(t *testing.T) {
 	weirtest.WriteFile(t, f.at("0/config.toml"), settings)
 	f.run(hub, "", "reload")
 	f.awaitGoodFleet(hub, 2)
+}
+
+// release170 neither reports its backlog at its exit, nor forgets an edge.
+const release170 = "377ed397"
+
+func TestDepartingEdgesWorkAcrossReleases(t *testing.T) {
+	testtier.Full(t)
+	f := newTestFleet(t)
+	old := launchtest.BuildRelease(t, release170, "cmd/weir")
+	for _, pair := range []struct {
+		hub, edge string
+		edgesLeft int
+	}{{hub: old, edge: weirtest.Binary(t), edgesLeft: 1}, {hub: weirtest.Binary(t), edge: old}} {
+		hub := f.weir(pair.hub, launch.HubSettings("127.0.0.1:0"))
+		edge := f.weir(pair.edge, launch.EdgeSettings(f.url(hub)))
+		f.run(edge, "a\n", "push")
+		f.settle(edge)
+		launchtest.Until(t, "the record, and a backlog of 0", func() bool {
+			edges := f.status(hub).Hubs[0].Edges
+			return len(edges) == 1 && edges[0].Records == 1 && *edges[0].Backlog == 0
+		})
+		f.must(edge.Stop())
+		launchtest.Until(t, "the edge's departure", func() bool {
+			left := f.status(hub).Hubs[0]
+			connected, backlog := left.Totals()
+			return connected == 0 && backlog == 0 && len(left.Edges) == pair.edgesLeft
+		})
+	}
 }

@@ -55,7 +55,10 @@ func TestEachPasswordOfAnOutboxStarterGetsItsOwnFile(t *testing.T) {
 		{database + " --sink-url file://out --save-password db", map[string]string{"db": "first"}},
 		{outboxURL + " --sink-url " + sink, map[string]string{"weir.password": "second"}},
 		{database + " --sink-url " + sink, map[string]string{"weir-outbox.password": "first", "weir.password": "second"}},
-		{database + " --sink-url " + sink + " --save-password a", map[string]string{"a-outbox.password": "first", "a": "second"}},
+		{
+			database + " --sink-url " + sink + " --save-password a",
+			map[string]string{"a-outbox.password": "first", "a": "second"},
+		},
 	} {
 		t.Chdir(t.TempDir())
 		said := wantOutput(t, 0, "moved the password", strings.Fields("config init weir.toml --outbox "+c.args)...)

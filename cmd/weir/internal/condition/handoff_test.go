@@ -40,8 +40,10 @@ func TestConditionsOfTheHandoff(t *testing.T) {
 			handoff: admin.Handoff{RefusedObjects: 2, LastRefusal: "a\u202e: damaged"},
 			want:    "handoff_refused warn", says: `a\u202e: damaged`,
 		},
-		"an expired lease": {handoff: admin.Handoff{LastExpiredAdoption: ago(9 * time.Minute)}, want: "handoff_lease_expired warn"},
-		"long afterward":   {handoff: admin.Handoff{LastExpiredAdoption: ago(10 * time.Minute)}},
+		"an expired lease": {
+			handoff: admin.Handoff{LastExpiredAdoption: ago(9 * time.Minute)}, want: "handoff_lease_expired warn",
+		},
+		"long afterward": {handoff: admin.Handoff{LastExpiredAdoption: ago(10 * time.Minute)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene()
