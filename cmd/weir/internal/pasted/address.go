@@ -36,7 +36,7 @@ func unwrap(text string) string {
 }
 
 var (
-	schemePart = regexp.MustCompile(`(?i)^(jdbc:|r2dbc:(?:pool:)?)?([a-z]\w*)((?:\+\w+|:https?)*)://`)
+	schemePart = regexp.MustCompile(`(?i)^(jdbc:|r2dbcs?:(?:pool:)?)?([a-z]\w*)((?:\+\w+|:https?)*)://`)
 	// goDSN matches the form of Go's MySQL driver, user:password@tcp(host)/database.
 	goDSN = regexp.MustCompile(`^(.*@|mysql://|)tcp\(([^()]*)\)(/.*)$`)
 )
@@ -56,6 +56,9 @@ func schemeOf(text string) scheme {
 	s := schemes[name]
 	s.name = cmp.Or(s.name, name)
 	s.isJDBC = prefix != ""
+	if strings.HasPrefix(prefix, "r2dbcs:") {
+		s.tls = tlsOn
+	}
 	s.overHTTP = s.overHTTP || s.isJDBC || strings.Contains(suffix, "http")
 	s.needsLogin = s.needsLogin || strings.Contains(suffix, "sasl")
 	for _, word := range []string{"ssl", "tls", "https", "secure"} {

@@ -205,6 +205,18 @@ func tlsIfTrue(level tlsLevel) action {
 	}
 }
 
+// tlsDisabled translates ssl_disabled. Its default, false, leaves the choice to the other options.
+func tlsDisabled(t *translation, o option) error {
+	switch given, _ := levelOf(o.value); given {
+	case tlsOn:
+		t.tls = max(t.tls, tlsOff)
+		return nil
+	case tlsOff:
+		return drop(t, o)
+	}
+	return errValue
+}
+
 func authority(t *translation, o option) error {
 	if o.value == "system" {
 		t.tls = tlsVerifyFull

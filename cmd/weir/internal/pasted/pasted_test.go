@@ -167,7 +167,13 @@ func TestEachDriversOptionsMeanWhatItsManualSays(t *testing.T) {
 		{"postgres://db/a?pool=5&timeout=5000", pg},
 		{"postgres://db/a?timeout=5000&checkout_timeout=5&reaping_frequency=10", pg},
 		{"mysql2://db/a?pool=5&timeout=100", my},
+		{"postgres://db/a?insert_returning=true&replica=false&migrations_paths=db&use_metadata_table=false", pg},
+		{"postgres://db/a?schema_order=App,public", pg},
+		{"mysql2://db/a?sslverify=true&read_timeout=20", my + " timeout=20s tls=verify"},
 		// Python
+		{"mysql+mysqlconnector://db/a?connection_timeout=20&ssl_disabled=False", my + " connect_timeout=20s"},
+		{"mysql+pymysql://db?db=a&ssl_disabled=true", my + " tls=off"},
+		{"mysql+pymysql://u@db/a?passwd=p", "mysql url=mysql://u@db/a password_file<p"},
 		{"postgres://db/a?timeout=20", pg + " connect_timeout=20s"},
 		{"clickhouse://db?connect_timeout=2.5&secure=yes", "clickhouse url=clickhouse://db connect_timeout=2.5s tls=true"},
 		{"postgresql+pg8000://u@/a?unix_sock=/sql/p:r:i/.s.PGSQL.5433", "postgres url=postgresql://u@/a?host=/sql/p:r:i&port=5433"},
@@ -188,7 +194,11 @@ func TestEachDriversOptionsMeanWhatItsManualSays(t *testing.T) {
 		// Java
 		{"jdbc:postgresql://db/a?requireAuth=scram-sha-256", "postgres url=postgresql://db/a?require_auth=scram-sha-256"},
 		{"r2dbc:mysql://db/a?connectTimeout=PT3S", my + " connect_timeout=3s"},
+		{"r2dbcs:mysql://db/a", my + " tls=verify"},
+		{"r2dbc:mysql://unix/a?unixSocket=%2Frun%2Fmy.sock", "mysql url=mysql://unix/a?socket=%2Frun%2Fmy.sock"},
+		{"r2dbc:postgresql://db/a?socket=%2Frun%2Fpg%2F.s.PGSQL.5432", "postgres url=postgresql://db/a?host=/run/pg&port=5432"},
 		// Node, Go and libpq
+		{"postgres://db/a?keep_alive=60&min=1&max_pipeline=9&queue_timeout=1&cancel_timeout=5&fetch_types=false", pg},
 		{"postgres://db/a?uselibpqcompat=true&sslmode=require", pg + "?sslmode=require"},
 		{"postgres://db/a?query_timeout=5000&x-migrations-table=m&pool_min_idle_conns=1", pg},
 		{"postgres://db/a?application_name=x&fallback_application_name=y", pg + "?application_name=x"},
