@@ -3,6 +3,7 @@
 package opening
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -56,12 +57,18 @@ type route struct {
 	origin, ofRequest record.Origin
 }
 
-// NewTable returns the table of the log with that instance id. routes is indexed by record.Source.
-func NewTable(instance uint64, routes []Route) *Table {
+// HostName returns the host name for a weir's own records: the configured one, or the machine's if that is empty.
+func HostName(configured string) string {
 	host, err := os.Hostname()
 	if err != nil || !uplink.IsName(host) {
 		host = "localhost"
 	}
+	return cmp.Or(configured, host)
+}
+
+// NewTable returns the table of the log with that instance id. routes is indexed by record.Source.
+func NewTable(instance uint64, routes []Route) *Table {
+	host := HostName("")
 	kinds := map[Form]record.Kind{FileLine: record.KindFileLine, Request: record.KindRequest}
 	t := &Table{instance: instance, hop: uplink.Hop("", instance), largeSlot: make(chan struct{}, 1)}
 	t.heads.Value = headOf
@@ -225,6 +232,20 @@ func isRequest(r *record.Record) bool {
 
 func headOf(r *storedhttp.Request) *record.Request {
 	return &record.Request{Method: r.Method, Target: r.Target, Header: r.Header}
+}
+
+// checkSendable returns the reason that a restored record gives for having no body; see storedhttp.Unsendable.
+func checkSendable(r *record.Record) error {
+	const emptyBody = "\x40" // in CBOR
+	mayBeRow := r.Origin.NoPosition && r.Origin.Kind == record.KindRequest
+	if !mayBeRow || !bytes.HasSuffix(r.Payload, []byte(emptyBody)) {
+		return nil
+	}
+	stored, err := storedhttp.Decode(r.Payload)
+	if err != nil || len(stored.Body) > 0 || stored.Header.Get(storedhttp.Unsendable) == "" {
+		return nil
+	}
+	return errors.New(stored.Header.Get(storedhttp.Unsendable))
 }
 
 var errNoBody = errors.New("the record is a request without a body, which only a sink that replays requests takes")

@@ -162,6 +162,9 @@ func (s *sink) deliverRest(ctx context.Context, b sinks.Batch, outcomes []sinks.
 // open gives r the form that the sink takes. The caller flushes o.ids.
 func (s *sink) open(o *Opener, r *record.Record) error {
 	err := o.restore(r)
+	if err == nil {
+		err = checkSendable(r)
+	}
 	switch {
 	case err != nil || s.able.Forwards:
 		return err

@@ -34,6 +34,10 @@ const (
 // It is never taken from a sender, or replayed. It does not begin with Weir-, which no release would decode.
 const VerifiedID = "X-Weir-Verified-Id"
 
+// Unsendable is the header in which the outbox source says why a row has no body. Such a record becomes a dead letter
+// with that reason. It means nothing in a request that has a position, as those of the HTTP source do.
+const Unsendable = "X-Weir-Unsendable"
+
 // tag is the self-described CBOR tag (55799). Every stored request starts with prefix: the tag, the
 // head of a five-element array, and the first element, which names the format.
 const (
@@ -177,6 +181,9 @@ func checkTarget(target string) error {
 	}
 	return nil
 }
+
+// ValidValue reports whether a header field can be stored with this value.
+func ValidValue(v string) bool { return !badValue(v) }
 
 func badValue(v string) bool {
 	return !utf8.ValidString(v) || strings.ContainsFunc(v, func(c rune) bool {

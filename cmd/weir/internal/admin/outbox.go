@@ -66,3 +66,17 @@ type Outbox struct {
 	Queries uint64 `json:"queries"`
 	Errors  uint64 `json:"errors"`
 }
+
+// OutboxRest counts the rows of one outbox that were committed before a mark, and are still in the table.
+type OutboxRest struct {
+	// Mark is to be sent with the next request. It is nil if none could be set yet.
+	Mark *string `json:"mark,omitempty"`
+	// Problem says why the rows could not be counted.
+	Problem string `json:"problem,omitempty"`
+	// Waiting is a lower bound. Held and Dead are as in Outbox.
+	Waiting int64 `json:"waiting"`
+	Held    int64 `json:"held"`
+	Dead    int64 `json:"dead"`
+	// IsStandby is set if another weir relays. Only that one knows the held and dead rows, so all count as waiting.
+	IsStandby bool `json:"standby,omitempty"`
+}

@@ -5,7 +5,10 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/pprof"
 	"slices"
@@ -39,6 +42,8 @@ type Options struct {
 	EndLinger func()
 	// ScanFiles returns once the status covers everything that has been written to the tailed files.
 	ScanFiles func(context.Context) error
+	// OutboxRests counts the rows of each outbox source up to its mark. A source without a mark gets one.
+	OutboxRests func(ctx context.Context, marks map[string]*string) map[string]OutboxRest
 	// Records, if not nil, opens the dead letters.
 	Records *opening.Table
 	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
@@ -148,6 +153,16 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 			return
 		}
 		httpadmin.Text(w, http.StatusOK, "the tailed files are scanned\n")
+	})
+	mux.HandleFunc("POST /api/v1/outbox/rest", func(w http.ResponseWriter, r *http.Request) {
+		const maxMarksBytes = 1 << 20
+		var marks map[string]*string
+		err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxMarksBytes)).Decode(&marks)
+		if err != nil && !errors.Is(err, io.EOF) {
+			httpadmin.Text(w, http.StatusBadRequest, "the body must be a JSON object with a mark for each source\n")
+			return
+		}
+		httpadmin.JSON(w, o.OutboxRests(r.Context(), marks))
 	})
 	mux.HandleFunc("POST /api/v1/drain/set-aside", func(w http.ResponseWriter, r *http.Request) {
 		ids, err := o.SetAside(r.Context(), o.presentName(r.URL.Query().Get("sink")), r.URL.Query().Get("id"))

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,8 @@ func newDrainWait(s streams) *cobra.Command {
 		Use: "wait", Short: "Wait until all records and tailed lines are delivered",
 		Long: "Flushes partial batches, and waits until the backlog is empty. The backlog includes the unread lines of " +
 			"tailed files, requeued records, the records of a throttled tenant or signal, and those that wait for " +
-			"their order key. On a terminal, the command shows its progress. It reports, but does not wait for, " +
+			"their order key. It also includes the outbox rows that were committed before the command began. " +
+			"On a terminal, the command shows its progress. It reports, but does not wait for, " +
 			"dead letters, parked records that keep failing, and unfinished lines. " +
 			"Exits with status 1 if --timeout expires or the daemon stops responding. Losses and " +
 			"dead letters change the exit status only with --strict.",
@@ -81,9 +83,13 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 	scanning, endScans := goal.limitScans(ctx)
 	defer endScans()
 	scanErr := scanFiles(scanning, c)
+	var outboxes outboxWait
 	isSecondScan := false
 	wasIdle := false
 	for nextNotice := firstWaitNotice; ; time.Sleep(pollInterval) {
+		if err := outboxes.update(ctx, c); err != nil {
+			return "", err
+		}
 		st, err := c.status(ctx)
 		if err != nil {
 			return "", err
@@ -93,6 +99,8 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 			_, _ = c.request(ctx, http.MethodPost, "/api/v1/drain/flush", nil)
 		}
 		rest := completion.Of(&st)
+		outboxes.addTo(&rest)
+		waitsFor := cmp.Or(outboxes.describe(), describeUndelivered(&st))
 		looksDone := rest.Lenient() == completion.Complete && !rest.Unknown && !rest.CannotStore
 		if scanErr != nil && looksDone && !isSecondScan {
 			// The source may only have waited for a disk, which has come back since.
@@ -116,15 +124,18 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 		case expired && st.Stale:
 			return "", fmt.Errorf("the disk of %s still does not answer after %v: see weir status", st.DataDir, timeout)
 		case expired && !idle:
-			return "", fmt.Errorf("%s still undelivered after %v: see weir status", describeUndelivered(&st), timeout)
+			return "", fmt.Errorf("%s still undelivered after %v: see weir status", waitsFor, timeout)
 		}
 		wasIdle = idle
 		if time.Since(begun) >= nextNotice {
 			nextNotice += waitNoticeInterval
 			progress.show("")
 			printWaitNotice(progress.out, &st)
+			if rest.HasRows && st.BacklogRecords == 0 {
+				fmt.Fprintln(progress.out, "still waiting for", waitsFor)
+			}
 		}
-		progress.show("waiting for " + describeUndelivered(&st))
+		progress.show("waiting for " + waitsFor)
 	}
 }
 

@@ -3,6 +3,7 @@
 //
 //	what is left                                 lenient    at exit    strict
 //	a backlog, or records that were not tried    Pending    Pending    Pending
+//	rows of an outbox, or an unreachable one     Pending    Complete   Pending
 //	records that need a missing key              Pending    Pending    Pending
 //	parked records, unfinished lines             Complete   Pending    Pending
 //	unknown, because the WAL is stalled          Complete   Pending    Pending
@@ -34,6 +35,8 @@ type Rest struct {
 	Requeued    int64 // records in a dead-letter queue that await their first attempt
 	UnreadBytes int64 // of tailed files
 	MissingKeys int
+	// HasRows means that an outbox has rows to wait for, or may have. They are safe in their table at exit.
+	HasRows bool
 	// Busy means that weir is at work on records which no other field counts as a backlog.
 	Busy bool
 
@@ -52,7 +55,7 @@ type Rest struct {
 
 // Lenient is the verdict of weir drain wait without --strict. It is never Failed.
 func (r Rest) Lenient() Verdict {
-	waiting := r.Backlog > 0 || r.Requeued > 0 || r.UnreadBytes > 0
+	waiting := r.Backlog > 0 || r.Requeued > 0 || r.UnreadBytes > 0 || r.HasRows
 	if waiting || r.MissingKeys > 0 || r.Busy {
 		return Pending
 	}
@@ -91,6 +94,14 @@ func (r *Rest) AddQueue(q admin.DeadLetters, removed bool) {
 	} else {
 		r.Parked += q.Parked
 	}
+}
+
+// AddOutbox counts the rows that were committed before a wait began. The held and dead ones are in a dead-letter queue
+// too, so they only matter if a new term has withdrawn those letters in between.
+func (r *Rest) AddOutbox(o admin.OutboxRest) {
+	r.HasRows = r.HasRows || o.Waiting > 0 || o.Problem != ""
+	r.Parked = max(r.Parked, o.Held)
+	r.Dead = max(r.Dead, o.Dead)
 }
 
 // Losses returns the names of the conditions that report lost records or lines, each once.

@@ -9,6 +9,8 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/engine/tracking"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab/record"
@@ -39,6 +41,9 @@ func (ins *inputs) openSources(cfg config.Config, accepts func(source string) bo
 		Sandbox:  ins.sinks.sandbox,
 		Watch:    ins.storage.engine.Watch,
 		Backlog:  hubBacklog{ins.storage, ins.sinks},
+		Hostname: opening.HostName(cfg.Hostname),
+		// The other half is for saving the cursors.
+		StopTimeout: func() time.Duration { return ins.sinks.settings.config().ShutdownTimeout / 2 },
 	}
 	for _, sink := range cfg.AllSinks() {
 		if sink.Type == "file" {
@@ -65,6 +70,9 @@ func (ins *inputs) routedSources(cfg config.Config) (all []intake.Source) {
 			return nil
 		}
 		s.Sinks = sinksByPath(&cfg, routes)
+		s.Track = func() *tracking.Source {
+			return ins.storage.engine.Track(tracking.Options{Source: record.Source(ins.storage.routes.Of(routes[0]))})
+		}
 		all = append(all, s)
 	}
 	return all

@@ -121,6 +121,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		addLetters(&st.DeadLetters, state.DeadLetters)
 	}
 	markLargestBacklog(st.Sinks, undelivered)
+	nameStuckKeys(&st)
 	first := &st.Sinks[0]
 	st.Sink, st.Requeued = first.Sink, first.Requeued
 	st.Paused = !slices.ContainsFunc(st.Sinks, func(s admin.SinkState) bool { return !s.Paused })

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
+	"github.com/weir-agent/weir/internal/engine/tracking"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/histogram"
 	"github.com/weir-agent/weir/internal/stages"
@@ -42,6 +43,8 @@ type Source struct {
 	Route func(path string) sources.Log
 	// Sinks returns the names of the sinks that take the records under a path.
 	Sinks func(path string) []string
+	// Track makes the records of a source without paths disposable copies. It may be called once.
+	Track func() *tracking.Source
 }
 
 // Log is what the sources need of the write-ahead log.
@@ -73,6 +76,10 @@ type Environment struct {
 	Sandbox filesystem.Sandbox
 	// Backlog tells a hub whether it has delivered an edge's records.
 	Backlog weidasource.Backlog
+	// Hostname is delivered with the records.
+	Hostname string
+	// StopTimeout returns how long a source may take to stop.
+	StopTimeout func() time.Duration
 }
 
 // Intake holds the enabled sources. The zero value has none.
@@ -86,6 +93,7 @@ type Intake struct {
 	filesRun     filesRun
 	hubs         []hub
 	hubGroup     *weidasource.Group // nil unless there are several hubs
+	outboxes     []outbox
 	certificates certificates
 
 	// entrances starts with the socket's.

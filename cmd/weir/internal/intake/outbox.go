@@ -1,11 +1,38 @@
 package intake
 
 import (
-	"errors"
+	"context"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 )
 
-func openOutbox(host, outboxsource.Options) (opened, error) {
-	return opened{}, errors.New("source.outbox: this build cannot relay an outbox yet")
+// outbox is an outbox source.
+type outbox struct {
+	name string
+	rest func(ctx context.Context, mark *string) admin.OutboxRest
+}
+
+func openOutbox(h host, o outboxsource.Options) (opened, error) {
+	i := h.intake
+	s, err := outboxsource.New(o, outboxsource.Host{
+		Name: h.Name, Hostname: i.Hostname, Copies: h.Track(), Logger: i.Logger, StopTimeout: i.StopTimeout,
+	})
+	if err != nil {
+		return opened{}, err
+	}
+	i.outboxes = append(i.outboxes, outbox{name: h.Name, rest: s.Rest})
+	return opened{source: s, listen: "table " + o.Table, work: s.Work, count: func(st *admin.SourceState) {
+		st.Outbox = new(s.Stats())
+		st.Records = st.Outbox.ReadRows
+	}}, nil
+}
+
+// OutboxRests counts the rows of each outbox up to its mark. Both maps are keyed by the names of the sources.
+func (i *Intake) OutboxRests(ctx context.Context, marks map[string]*string) map[string]admin.OutboxRest {
+	rests := map[string]admin.OutboxRest{}
+	for _, o := range i.outboxes {
+		rests[o.name] = o.rest(ctx, marks[o.name])
+	}
+	return rests
 }

@@ -2,7 +2,29 @@
 
 package outboxsource
 
+import (
+	"context"
+	"errors"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/stages"
+)
+
 const built = false
 
 // TryLogin does nothing, because Check has refused the options.
 func (o *Options) TryLogin() error { return nil }
+
+// Source has the methods of the full build. New never returns one.
+type Source interface {
+	Run(context.Context) error
+	Close() error
+	Stats() admin.Outbox
+	Work() stages.Work
+	Rest(ctx context.Context, mark *string) admin.OutboxRest
+}
+
+// New returns an error because this build excludes the PostgreSQL client.
+func New(Options, Host) (Source, error) {
+	return nil, errors.New(section + ": weir was built without postgres (build tag nopostgres)")
+}

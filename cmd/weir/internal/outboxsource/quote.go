@@ -41,3 +41,30 @@ func eachPart(table string, quote func(string) string) string {
 	}
 	return strings.Join(parts, ".")
 }
+
+// literal returns text as a string constant, whose meaning does not depend on standard_conforming_strings.
+func literal(text string) string {
+	return "E'" + strings.ReplaceAll(strings.ReplaceAll(text, `\`, `\\`), `'`, `''`) + "'"
+}
+
+// arrayOf returns a constant with the value of each item, as an array of that type. null is NULL.
+func arrayOf[T any](items []T, kind string, value func(T) string) string {
+	var b strings.Builder
+	for i, item := range items {
+		if i > 0 {
+			b.WriteByte(',')
+		}
+		text := value(item)
+		if text == null {
+			b.WriteString("NULL")
+			continue
+		}
+		b.WriteByte('"')
+		b.WriteString(strings.ReplaceAll(strings.ReplaceAll(text, `\`, `\\`), `"`, `\"`))
+		b.WriteByte('"')
+	}
+	return literal("{"+b.String()+"}") + "::" + kind + "[]"
+}
+
+// null stands for NULL among texts. No text in PostgreSQL has this byte.
+const null = "\x00"

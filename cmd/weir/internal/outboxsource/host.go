@@ -1,0 +1,18 @@
+package outboxsource
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/weir-agent/weir/internal/engine/tracking"
+)
+
+// Host is what the source needs from the daemon.
+type Host struct {
+	// Name is that of the source, and Hostname that of the machine.
+	Name, Hostname string
+	Copies         *tracking.Source
+	Logger         *slog.Logger
+	// StopTimeout returns how long a stop may take.
+	StopTimeout func() time.Duration
+}

@@ -1,0 +1,271 @@
+package outboxsource
+
+import (
+	"fmt"
+	"net/textproto"
+	"slices"
+	"strings"
+
+	"github.com/weir-agent/weir/internal/format/storedhttp"
+)
+
+// maxHeaders leaves room for weir's own among the 256 fields of a stored request.
+const maxHeaders = 250
+
+// creationColumns are the names that Rails, Django, Prisma and Ecto give to the time of the insert.
+var creationColumns = []string{"created_at", "createdAt", "inserted_at"}
+
+// table is an outbox that can be relayed, as it was on one server at one time.
+type table struct {
+	name, leases string // with their schemas, and quoted
+	server       string
+	signature    string
+
+	key, order, body *column
+	done             *column // nil if rows are deleted
+	created          *column // nil if there is none
+	fields           []field
+
+	warnings     []string
+	missingIndex string
+}
+
+// field is a column that a record carries as a header.
+type field struct{ column, header string }
+
+// problem is a reason not to relay, which lasts until someone changes the database or the configuration.
+type problem struct {
+	text   string
+	remedy string // SQL, or empty
+}
+
+func (p *problem) Error() string {
+	if p.remedy == "" {
+		return p.text
+	}
+	return p.text + ": run " + p.remedy
+}
+
+func newProblem(remedy, format string, args ...any) *problem {
+	return &problem{text: fmt.Sprintf(format, args...), remedy: strings.ReplaceAll(remedy, "\n ", "")}
+}
+
+var errReadOnly = &problem{text: "the server is read-only, so no row could be finished: connect to the primary"}
+
+// newTable returns the table, or the first reason why its rows must not be sent. Without the right to finish a row, for
+// example, every row would be sent again at each takeover.
+func newTable(o *Options, c *catalog) (*table, *problem) {
+	if c.ReadOnly {
+		return nil, errReadOnly
+	}
+	if p := checkExistence(o, c); p != nil {
+		return nil, p
+	}
+	t := &table{name: c.Outbox.Name, leases: c.Leases.Name, server: c.Server, signature: c.Outbox.Signature}
+	if p := t.chooseColumns(o, c.Outbox); p != nil {
+		return nil, p
+	}
+	if p := checkRights(o, c, t.done); p != nil {
+		return nil, p
+	}
+	t.chooseFields(c.Outbox)
+	t.reviewOrder(o)
+	return t, nil
+}
+
+func checkExistence(o *Options, c *catalog) *problem {
+	leases := createLeases(o) + " " + grantLeases(o, c.Role)
+	switch {
+	case c.Outbox == nil:
+		remedy := createOutbox(o) + " " + grantOutbox(o, c.Role)
+		if c.Leases == nil {
+			remedy += " " + leases
+		}
+		return newProblem(remedy, "the table %s does not exist, or the role %s may not use its schema. Set "+
+			"source.outbox.table, or create it", shownTable(o.Table), shown(c.Role))
+	case !c.Outbox.IsTable:
+		return newProblem("", "%s is a view, a foreign table or a table with inheritance: set source.outbox.table to a "+
+			"plain or partitioned table", shownTable(o.Table))
+	case c.Leases == nil:
+		return newProblem(leases, "the lease table %s does not exist", shownTable(o.LeaseTable))
+	}
+	name := c.Leases.column("name")
+	if name == nil || len(name.Indexes) == 0 || c.Leases.column("holder") == nil || c.Leases.column("until") == nil {
+		return newProblem(leases, "the lease table %s lacks the key name, or the columns holder and until. Drop it or "+
+			"set another source.outbox.lease_table, and create that", shownTable(o.LeaseTable))
+	}
+	return nil
+}
+
+func (t *table) chooseColumns(o *Options, r *relation) *problem {
+	table := shownTable(o.Table)
+	add := func(name, definition string) string {
+		return fmt.Sprintf("ALTER TABLE %s ADD %s %s;", table, shown(name), definition)
+	}
+	lacks := func(key, name, definition string) *problem {
+		return newProblem(add(name, definition), "%s has no column %s. Set source.outbox.%s, or add the column", table,
+			shown(name), key)
+	}
+	keys := slices.DeleteFunc(slices.Clone(r.Columns), func(c column) bool { return !c.IsKey })
+	switch {
+	case len(keys) == 0 && r.column("id") != nil:
+		return newProblem("ALTER TABLE "+table+" ADD PRIMARY KEY (id);", "%s has no primary key", table)
+	case len(keys) == 0:
+		return newProblem(add("id", "bigserial PRIMARY KEY"), "%s has no primary key", table)
+	case len(keys) > 1:
+		return newProblem("", "the primary key of %s has several columns, and weir needs one. If the table is "+
+			"partitioned, partition it by that column", table)
+	}
+	t.key = r.column(keys[0].Name)
+
+	t.body = r.column(o.Body)
+	if t.body == nil {
+		return lacks("body", o.Body, "jsonb")
+	}
+
+	t.order = t.key
+	if o.OrderBy != "" {
+		t.order = r.column(o.OrderBy)
+	}
+	switch {
+	case t.order == nil:
+		return lacks("order_by", o.OrderBy, identityColumn)
+	case o.OrderBy == "" && !t.key.isInteger():
+		return newProblem(add("seq", identityColumn), "the primary key of %s is no integer, so it gives no order. Set "+
+			`source.outbox.order_by to a column that does, such as "seq" after you have added it`, table)
+	}
+
+	for _, name := range creationColumns {
+		if c := r.column(name); t.created == nil && c != nil && c.isTimestamp() && name != o.Done {
+			t.created = c
+		}
+	}
+
+	if o.Done == Delete {
+		return nil
+	}
+	t.done = r.column(o.Done)
+	switch {
+	case t.done == nil:
+		return lacks("done", o.Done, "timestamptz")
+	case t.done.Base != "boolean" && !t.done.isTimestamp():
+		return newProblem("", "the column %s of %s has the type %s: set source.outbox.done to a timestamp or boolean "+
+			"column", shown(o.Done), table, t.done.Type)
+	case t.done.isTimestamp() && t.done.NotNull:
+		return newProblem(fmt.Sprintf("ALTER TABLE %[1]s ALTER %[2]s DROP NOT NULL, ALTER %[2]s DROP DEFAULT;", table,
+			shown(o.Done)), "the column %s of %s cannot be NULL, so every row counts as delivered", shown(o.Done), table)
+	}
+	return nil
+}
+
+func checkRights(o *Options, c *catalog, done *column) *problem {
+	var tables, grants []string
+	mayFinish := c.Outbox.MayDelete
+	if done != nil {
+		mayFinish = done.MayUpdate
+	}
+	if !c.Outbox.MaySelect || !mayFinish {
+		tables = append(tables, shownTable(o.Table))
+		grants = append(grants, grantOutbox(o, c.Role))
+	}
+	if l := c.Leases; !l.MaySelect || !l.MayInsert || !l.MayUpdate || !l.MayDelete {
+		tables = append(tables, shownTable(o.LeaseTable))
+		grants = append(grants, grantLeases(o, c.Role))
+	}
+	if len(grants) > 0 {
+		return newProblem(strings.Join(grants, " "), "the role %s lacks a right on %s", shown(c.Role),
+			strings.Join(tables, " and "))
+	}
+	hidden := func(table string) *problem {
+		return newProblem(fmt.Sprintf("CREATE POLICY weir ON %s TO %s USING (true);", shownTable(table), shown(c.Role)),
+			"row security can hide rows of %s from the role %s. Give it BYPASSRLS, or exempt it from restrictive "+
+				"policies and allow it every row", shownTable(table), shown(c.Role))
+	}
+	switch {
+	case c.Outbox.HidesRows:
+		return hidden(o.Table)
+	case c.Leases.HidesRows:
+		return hidden(o.LeaseTable)
+	}
+	return nil
+}
+
+// chooseFields makes a header of each column whose name allows that.
+func (t *table) chooseFields(r *relation) {
+	// weir itself acts on these headers.
+	taken := []string{"Content-Encoding", storedhttp.VerifiedID, storedhttp.Unsendable}
+	var omitted []string
+	for i := range r.Columns {
+		c := &r.Columns[i]
+		if c == t.body || c == t.done {
+			continue
+		}
+		header := textproto.CanonicalMIMEHeaderKey(c.Name)
+		isAllowed := storedhttp.ValidName(header) && storedhttp.Carried(header) && !slices.Contains(taken, header)
+		if !isAllowed || len(t.fields) == maxHeaders {
+			omitted = append(omitted, fmt.Sprintf("%q", c.Name))
+			continue
+		}
+		taken = append(taken, header)
+		t.fields = append(t.fields, field{column: c.Name, header: header})
+	}
+	if len(omitted) > 0 {
+		t.warnings = append(t.warnings, fmt.Sprintf("these columns are not available as {header.COLUMN}: %s. Rename "+
+			"those that a sink needs (docs/reference/outbox.md)", strings.Join(omitted[:min(len(omitted), 10)], ", ")))
+	}
+}
+
+// reviewOrder notes what can reorder the rows, or make a poll slow.
+func (t *table) reviewOrder(o *Options) {
+	order := shown(t.order.Name)
+	switch {
+	case t.order.isTimestamp():
+		t.warnings = append(t.warnings, fmt.Sprintf("order_by is the timestamp %s, which can reorder the events of an "+
+			"aggregate, because now() is the start of a transaction: order by an identity column", order))
+	case t.order.Base == "uuid":
+		t.warnings = append(t.warnings, fmt.Sprintf("order_by is the UUID %s, which need not grow with each insert: "+
+			"order by an identity column", order))
+	case t.order.Sequence != "":
+		t.warnings = append(t.warnings, fmt.Sprintf("the sequence of %s caches numbers in each session, which can "+
+			"reorder events: run ALTER SEQUENCE %s CACHE 1;", order, t.order.Sequence))
+	}
+	if !t.hasIndex() {
+		t.missingIndex = createIndex(o, t.order.Name, t.pending(shown))
+	}
+}
+
+// hasIndex reports whether a poll can find the first waiting rows without reading the others.
+func (t *table) hasIndex() bool {
+	if t.done == nil {
+		return slices.Contains(t.order.Indexes, "")
+	}
+	bare := strings.NewReplacer(`"`, "", "(", "", ")", "").Replace
+	isForPending := func(condition string) bool {
+		isFalse := t.done.NotNull && bare(condition) == bare(t.done.Name)+" = false"
+		return isFalse || bare(condition) == bare(t.pending(quoted))
+	}
+	return slices.ContainsFunc(t.order.Indexes, isForPending) || slices.ContainsFunc(t.key.Indexes, isForPending) ||
+		slices.ContainsFunc(t.done.Indexes, isForPending) || slices.Contains(t.done.Indexes, "")
+}
+
+// pending returns the condition for the rows that wait, or "" if all do.
+func (t *table) pending(quote func(string) string) string {
+	switch {
+	case t.done == nil:
+		return ""
+	case t.done.isTimestamp():
+		return quote(t.done.Name) + " IS NULL"
+	case t.done.NotNull:
+		return "NOT " + quote(t.done.Name)
+	}
+	return quote(t.done.Name) + " IS NOT TRUE"
+}
+
+// identity is equal for two tables if a version of a row means the same in both.
+func (t *table) identity() string {
+	parts := []string{t.server, t.name, t.key.Name, t.key.Type}
+	if t.created != nil {
+		parts = append(parts, t.created.Name, t.created.Type)
+	}
+	return strings.Join(parts, null)
+}
