@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -63,7 +64,18 @@ func (sd *shutdown) hasWork() bool {
 	}
 	handsOver := func(q engine.RemovedQueue) bool { return q.Undelivered().HasWork() && len(sd.sinks.holds) == 0 }
 	return slices.ContainsFunc(sd.sinks.removed, handsOver) ||
-		slices.ContainsFunc(sd.sinks.deliveries, (*delivery).hasWork)
+		slices.ContainsFunc(sd.sinks.deliveries, sd.hasOriginalsToSend)
+}
+
+// hasOriginalsToSend is like delivery.hasWork, without the copies.
+func (sd *shutdown) hasOriginalsToSend(v *delivery) bool {
+	if !v.hasWork() {
+		return false
+	}
+	// A record can move from the log to the DLQ during the count, so it must be missing both before and after.
+	before := v.Undelivered()
+	own := countOriginals(sd.storage.engine, v, 1)
+	return own.areToBeSent(before) || own.areToBeSent(v.Undelivered())
 }
 
 // hasWork reports whether the drain has records that it will try to deliver.
@@ -79,16 +91,18 @@ func (r remains) any() bool { return r.AtExit() != completion.Complete }
 
 func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
 
-// remaining leaves out the quarantine. It does no I/O, so it works on a disk that hangs.
+// remaining leaves out the quarantine and the copies. It also returns on a disk that hangs.
 func (sd *shutdown) remaining() (r remains) {
 	r.UnreadBytes, r.UnreadablePaths = sd.inputs.sources.UnreadFiles()
 	largest := make([]int64, len(sd.storage.engine.Cursors())) // of the sinks' backlogs, which have the same records
 	for _, v := range sd.sinks.deliveries {
+		own := countOriginals(sd.storage.engine, v, math.MaxInt64)
 		left := v.Undelivered()
 		for shard := range largest {
-			largest[shard] = max(largest[shard], left.Backlog(shard).Records)
+			backlog := left.Backlog(shard)
+			largest[shard] = max(largest[shard], own.limitBacklog(shard, backlog.Records, backlog.Spilled))
 		}
-		r.AddQueue(left.Queue(), false)
+		r.AddQueue(own.limitQueue(left.Queue()), false)
 	}
 	for _, records := range largest {
 		r.Backlog += records
