@@ -107,6 +107,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"a start fails halfway as the sources change":        787790266,
 		"a withdrawn letter follows the first of its key":    9100212,
 		"copies in a segment that the log has yet to read":   52,
+		"damage to letters, and a crash before a removal":    9200903,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, order := range turntest.Orders(testtier.Size(1, 5)) { // a bug may depend on the order of goroutines

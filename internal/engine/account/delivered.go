@@ -49,6 +49,9 @@ func (s *Shard) Redelivered(letters []record.Record, remove func() error) error 
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.removing = nil
+	for shard := range counted {
+		shard.tally.Removing = tally.Removal{} // it need not be stored, because it names letters that are gone
+	}
 	if err == nil {
 		return nil
 	}
@@ -110,6 +113,7 @@ func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.
 		default:
 			s := cmp.Or(home, a.shards[0])
 			counted[s] = append(counted[s], l.ID)
+			s.tally.Removing.Add(pos)
 		}
 	}
 	for s, ids := range counted {

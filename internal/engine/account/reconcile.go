@@ -38,6 +38,12 @@ func (a *Account) reconcileLetters() {
 	*store = tally.Store{Letters: uint64(now.Letters), Damages: uint64(now.Damages)}
 	store.AcknowledgedDamages = min(seen.AcknowledgedDamages, store.Damages)
 	a.countOnceLocked(doubtful, seen.Unknown)
+	if hasNewDamage := store.Damages > seen.Damages; hasNewDamage {
+		a.takeBackUnremoved()
+	}
+	for _, s := range a.shards {
+		s.tally.Removing = tally.Removal{}
+	}
 
 	switch surplus := -a.shortfallLocked(); {
 	case slices.ContainsFunc(a.shards, func(s *Shard) bool { return s.tally.Inferred }):
@@ -65,6 +71,22 @@ func (a *Account) reconcileLetters() {
 		a.doubtFinishedLocked()
 	default:
 		a.noteUnknownLocked()
+	}
+}
+
+// takeBackUnremoved lowers the count of delivered records by the letters whose removal a crash has prevented. They
+// usually show as a surplus, but letters that were lost to damage would cancel that, and so stay unnoticed.
+func (a *Account) takeBackUnremoved() {
+	for letter, err := range a.opts.Letters.List() {
+		s, pos := a.place(letter.Segment, letter.Index)
+		if err != nil || s == nil { // the store reports its own damage
+			continue
+		}
+		removal := s.tally.Removing
+		if pos == removal.First || pos == removal.Last {
+			s.tally.Delivered -= min(removal.Letters, s.tally.Delivered)
+			s.tally.Removing = tally.Removal{}
+		}
 	}
 }
 

@@ -4,11 +4,12 @@ import (
 	"encoding/binary"
 
 	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/wab/segfile"
 )
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
 // values in the order of fields and of trailer. The number of coverages, their values and those of backfill follow,
-// and then the number of copies, their values and the count of withdrawn records, as far as they are needed.
+// and then the number of copies, their values and those of departures, as far as they are needed.
 const version = 1
 
 // fields calls visit for each stored value.
@@ -80,6 +81,16 @@ func (t *Tally) copies(visit func(*uint64)) {
 	}
 }
 
+// departures calls visit for further values that version 1.7.0 lacks.
+func (t *Tally) departures(visit func(*uint64)) {
+	visit(&t.Withdrawn)
+	visit(&t.Removing.Letters)
+	for _, at := range []*segfile.Position{&t.Removing.First, &t.Removing.Last} {
+		visit(&at.Segment)
+		visit(&at.Index)
+	}
+}
+
 // Note returns the stored form of t.
 func (t *Tally) Note() cursorfile.Note {
 	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
@@ -89,7 +100,8 @@ func (t *Tally) Note() cursorfile.Note {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	hasCopies := len(t.Copies) > 0 || t.Withdrawn > 0
+	hasDepartures := t.Withdrawn > 0 || t.Removing.Letters > 0
+	hasCopies := len(t.Copies) > 0 || hasDepartures
 	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{} || hasCopies
 	if len(t.Coverages) > 0 || hasBackfill {
 		b = append(b, byte(len(t.Coverages)))
@@ -102,8 +114,8 @@ func (t *Tally) Note() cursorfile.Note {
 		b = append(b, byte(len(t.Copies)))
 		t.copies(write)
 	}
-	if t.Withdrawn > 0 {
-		write(&t.Withdrawn)
+	if hasDepartures {
+		t.departures(write)
 	}
 	return cursorfile.Note{Data: b}
 }
@@ -168,7 +180,7 @@ func parse(b []byte) (t Tally, ok bool) {
 		t.copies(read)
 	}
 	if len(b) > 0 {
-		read(&t.Withdrawn)
+		t.departures(read)
 	}
 	return t, ok
 }

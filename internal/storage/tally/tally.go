@@ -93,6 +93,8 @@ type Tally struct {
 	// Withdrawn counts the copies that their source took back. Those that were letters also count as Moved, so the other
 	// figures still add up for an earlier release, which lacks this one.
 	Withdrawn uint64
+	// Removing describes the letters that were last counted as delivered. It may stay after they have left the queue.
+	Removing Removal
 	// Inferred means that version 1.2.0 stored the tally. It did not count deliveries, so Delivered is an upper bound.
 	Inferred bool
 	// Gaps is how often the counts may have fallen behind, as when the cursor was stored without the tally.
@@ -118,6 +120,22 @@ type Tally struct {
 
 	// Store is used in the first shard only.
 	Store Store
+}
+
+// Removal is a set of letters that leave the dead-letter queue in one write. It names two of them, so that a start can
+// tell whether that write took place, even if one of the two is damaged.
+type Removal struct {
+	Letters     uint64
+	First, Last segfile.Position
+}
+
+// Add adds the letter of the record at a position.
+func (r *Removal) Add(at segfile.Position) {
+	if r.Letters == 0 {
+		r.First = at
+	}
+	r.Last = at
+	r.Letters++
 }
 
 // Store is what was last seen of the sink's dead-letter store.

@@ -85,7 +85,8 @@ func TestTheCountOfWithdrawnRecordsOnlyExtendsANote(t *testing.T) {
 
 	const noCoverages, noCopies = 0, 0
 	emptyBackfill := make([]byte, 8)
-	want := slices.Concat(before.Note().Data, []byte{noCoverages}, emptyBackfill, []byte{noCopies, 7})
+	noRemoval := make([]byte, 5)
+	want := slices.Concat(before.Note().Data, []byte{noCoverages}, emptyBackfill, []byte{noCopies, 7}, noRemoval)
 	if got := after.Note().Data; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
