@@ -19,11 +19,7 @@ func printOutbox(w io.Writer, source string, o *admin.Outbox) {
 	}
 	fmt.Fprintf(w, "%s source\ttable %s, %s\n", source, admin.Printable(o.Table), role)
 	if o.Role == admin.OutboxRelaying || o.Role == admin.OutboxStandby { // the others have not seen the table
-		fmt.Fprintf(w, "\tabout %s waiting", units.Count(o.EstimatedRows, "row"))
-		if o.OldestRowSeconds > 0 {
-			fmt.Fprintf(w, ", the oldest is %s old", age(o.OldestRowSeconds))
-		}
-		fmt.Fprintln(w)
+		fmt.Fprintf(w, "\t%s\n", describeWaitingRows(o))
 	}
 	if o.Role == admin.OutboxRelaying {
 		fmt.Fprintf(w, "\t%d open, %d held, %d dead; %d finished since startup\n", o.OpenRows, o.HeldRows, o.DeadRows,
@@ -32,4 +28,15 @@ func printOutbox(w io.Writer, source string, o *admin.Outbox) {
 	for _, text := range o.Warnings {
 		fmt.Fprintf(w, "\twarning: %s\n", admin.Printable(text))
 	}
+}
+
+func describeWaitingRows(o *admin.Outbox) string {
+	if o.EstimatedRows == 0 {
+		return "no rows waiting"
+	}
+	text := "about " + units.Count(o.EstimatedRows, "row") + " waiting"
+	if o.OldestRowSeconds > 0 {
+		text += ", the oldest is " + age(o.OldestRowSeconds) + " old"
+	}
+	return text
 }

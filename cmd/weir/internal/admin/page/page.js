@@ -294,7 +294,7 @@ function outboxes(st) {
 		return [
 			["Table", visible(o.table) + (sources.length > 1 ? `, source ${name}` : "")],
 			["Role", visible(roles[o.role] ?? o.role)],
-			hasSeenTable ? ["Waiting rows", `about ${count(o.estimated_rows)}${oldest}`] : null,
+			hasSeenTable ? ["Waiting rows", o.estimated_rows ? `about ${count(o.estimated_rows)}${oldest}` : "none"] : null,
 			o.role === "relaying" ? ["Rows read", `${count(o.open_rows)} open, ${count(o.held_rows)} held, ${count(o.dead_rows)} dead; ${count(o.finished_rows)} finished since startup`] : null,
 			...(o.warnings ?? []).map(text => ["Warning", visible(text)]),
 		];
