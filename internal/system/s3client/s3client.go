@@ -125,6 +125,13 @@ func omitAcceptEncoding(stack *middleware.Stack) error {
 	return nil
 }
 
+type maxResponseKey struct{}
+
+// WithMaxResponseBytes returns a context for requests with another limit than Options.MaxResponseBytes.
+func WithMaxResponseBytes(ctx context.Context, n int64) context.Context {
+	return context.WithValue(ctx, maxResponseKey{}, n)
+}
+
 // bufferingTransport reads up to maxBytes of the body before it returns a response. The SDK
 // closes the request body as soon as it has the response. If the server refused the request before
 // the upload finished, that would close the connection and lose the error message.
@@ -138,7 +145,8 @@ func (b bufferingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := io.ReadAll(io.LimitReader(resp.Body, b.maxBytes))
+	ofRequest, _ := r.Context().Value(maxResponseKey{}).(int64)
+	data, err := io.ReadAll(io.LimitReader(resp.Body, cmp.Or(ofRequest, b.maxBytes)))
 	resp.Body = struct {
 		io.Reader
 		io.Closer

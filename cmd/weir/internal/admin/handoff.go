@@ -24,6 +24,12 @@ type Handoff struct {
 	// IncompleteStop is set once a stop has given up with records that have no copy.
 	IncompleteStop bool `json:"incomplete_stop,omitempty"`
 
+	// Busy is set while weir has work in the bucket that ends by itself: a listing, objects to delete, a backlog to adopt,
+	// or a lease of which it does not know yet whether its holder is alive. weir drain wait waits for that.
+	Busy bool `json:"busy"`
+	// OwnBacklogs names this weir's own folders under the prefix. Each sink has at most one for long.
+	OwnBacklogs []string `json:"own_backlogs,omitempty"`
+
 	// ListedAt is when the last successful listing of the prefix began. It is nil until there has been one.
 	ListedAt *time.Time `json:"listed_at,omitempty"`
 	// OtherBacklogs counts the backlogs in the bucket that are not this weir's own, in any state.
@@ -62,6 +68,11 @@ type Handoff struct {
 	// and a lost race for a lease are not failures.
 	Requests       HandoffRequests `json:"requests"`
 	FailedRequests uint64          `json:"failed_requests"`
+}
+
+// HeldBacklogs counts those of OtherBacklogs for which another weir has a valid lease.
+func (h *Handoff) HeldBacklogs() int {
+	return h.OtherBacklogs - h.AdoptedBacklogs - h.UnclaimedBacklogs
 }
 
 // MaxHandoffBacklogs limits the length of Handoff.Backlogs.

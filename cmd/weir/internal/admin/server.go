@@ -44,6 +44,8 @@ type Options struct {
 	ScanFiles func(context.Context) error
 	// OutboxRests counts the rows of each outbox source up to its mark. A source without a mark gets one.
 	OutboxRests func(ctx context.Context, marks map[string]*string) map[string]OutboxRest
+	// ListBacklogs has the hand-off's bucket listed soon. Status.Handoff is busy until then.
+	ListBacklogs func()
 	// Records, if not nil, opens the dead letters.
 	Records *opening.Table
 	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
@@ -163,6 +165,10 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 			return
 		}
 		httpadmin.JSON(w, o.OutboxRests(r.Context(), marks))
+	})
+	mux.HandleFunc("POST /api/v1/handoff/list", func(w http.ResponseWriter, _ *http.Request) {
+		o.ListBacklogs()
+		httpadmin.Text(w, http.StatusOK, "the bucket is being listed, if there is one\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/set-aside", func(w http.ResponseWriter, r *http.Request) {
 		ids, err := o.SetAside(r.Context(), o.presentName(r.URL.Query().Get("sink")), r.URL.Query().Get("id"))

@@ -20,7 +20,8 @@ func newDrainDiscard(s streams) *cobra.Command {
 		Use: "discard", Short: "Delete a sink's backlog permanently",
 		Long: "Discards the records that are waiting for one sink, which then continues with new records. Without " +
 			"--yes, the command only reports how many records it would discard. Other sinks, parked records and " +
-			"dead letters are not affected.",
+			"dead letters are not affected. With [handoff], the copies of the records are deleted from the bucket. Of " +
+			"other weirs' backlogs, only the records that this weir has already read are discarded.",
 		Example: "  weir drain discard --sink-name search --yes",
 	}
 	sink := cmd.Flags().String("sink-name", "", "name of the sink; required if there are several")
@@ -53,7 +54,15 @@ func newDrainDiscard(s streams) *cobra.Command {
 		if err == nil {
 			_, err = s.out.Write(body)
 		}
-		return err
+		if err != nil || st.Handoff == nil {
+			return err
+		}
+		after, err := c.status(ctx)
+		if err != nil {
+			return fmt.Errorf("find out which backlogs are left in the bucket: %w", err)
+		}
+		printUndiscardedBacklogs(s.out, after.Handoff, st.Sinks[i].Name)
+		return nil
 	})
 	return cmd
 }

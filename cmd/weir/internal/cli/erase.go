@@ -24,7 +24,9 @@ func newErase(s streams) *cobra.Command {
 		Long: "Deletes every file of the data directory that may hold a delivered or dropped record: retained " +
 			"segments, files that are kept for reuse, and old files of the dead-letter queue. Those records can no " +
 			"longer be replayed. Records that are waiting, parked or dead are kept. The daemon must be running, and " +
-			"keeps accepting records. Without --yes, the command only reports what it would delete. Exits with " +
+			"keeps accepting records. With [handoff], it also removes those records from this weir's objects in the " +
+			"bucket, and names the backlogs that stay there. Without --yes, the command only reports what it would " +
+			"delete. Exits with " +
 			"status 1 if a replay is running, or if a file that may hold such a record is left.",
 		Example: "  weir erase\n  weir erase --yes\n  weir erase --until 2026-12-29T14:00:06Z --yes",
 	}
@@ -79,6 +81,7 @@ func newErase(s streams) *cobra.Command {
 			fmt.Fprintf(s.out, "kept %s of the removed sink %s; to erase one, run weir deadletter drop --sink-name %[2]s "+
 				"--yes ID, and weir erase again\n", removed.DeadLetters.Describe(), removed.Name)
 		}
+		printKeptBacklogs(s.out, after.Handoff)
 		return nil
 	})
 	return cmd

@@ -25,7 +25,8 @@ func newDrainWait(s streams) *cobra.Command {
 		Use: "wait", Short: "Wait until all records and tailed lines are delivered",
 		Long: "Flushes partial batches, and waits until the backlog is empty. The backlog includes the unread lines of " +
 			"tailed files, requeued records, the records of a throttled tenant or signal, and those that wait for " +
-			"their order key. It also includes the outbox rows that were committed before the command began. " +
+			"their order key. It also includes the outbox rows that were committed before the command began, and " +
+			"the backlogs in the hand-off's bucket that no running weir holds. " +
 			"On a terminal, the command shows its progress. It reports, but does not wait for, " +
 			"dead letters, parked records that keep failing, and unfinished lines. " +
 			"Exits with status 1 if --timeout expires or the daemon stops responding. Losses and " +
@@ -34,8 +35,9 @@ func newDrainWait(s streams) *cobra.Command {
 	}
 	var goal waitGoal
 	cmd.Flags().DurationVar(&goal.timeout, "timeout", 0, "maximum time to wait; 0 waits forever")
-	cmd.Flags().BoolVar(&goal.strict, "strict", false, "also wait for parked records and unfinished lines, and exit "+
-		"with status 1 for dead letters, losses, unreadable files or a source that does not answer")
+	cmd.Flags().BoolVar(&goal.strict, "strict", false, "also wait for parked records, unfinished lines and the "+
+		"backlogs that other weirs hold, and exit with status 1 for dead letters, losses, unreadable files, a backlog "+
+		"that cannot be adopted or a source that does not answer")
 	cmd.Flags().BoolVar(&goal.requireMounts, "require-mounts", false, "exit with status 1 if a volume with tailed "+
 		"files is unmounted, even if they were read to their end")
 	withDaemon(cmd, func(ctx context.Context, c *adminClient) error {
@@ -83,6 +85,9 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 	scanning, endScans := goal.limitScans(ctx)
 	defer endScans()
 	scanErr := scanFiles(scanning, c)
+	if err := listBacklogs(ctx, c); err != nil {
+		return "", err
+	}
 	var outboxes outboxWait
 	isSecondScan := false
 	wasIdle := false
@@ -100,7 +105,7 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 		}
 		rest := completion.Of(&st)
 		outboxes.addTo(&rest)
-		waitsFor := cmp.Or(outboxes.describe(), describeUndelivered(&st))
+		waitsFor := cmp.Or(outboxes.describe(), describeBucketWait(&st), describeUndelivered(&st))
 		looksDone := rest.Lenient() == completion.Complete && !rest.Unknown && !rest.CannotStore
 		if scanErr != nil && looksDone && !isSecondScan {
 			// The source may only have waited for a disk, which has come back since.
@@ -131,7 +136,8 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 			nextNotice += waitNoticeInterval
 			progress.show("")
 			printWaitNotice(progress.out, &st)
-			if rest.HasRows && st.BacklogRecords == 0 {
+			waitsElsewhere := rest.HasRows || describeBucketWait(&st) != ""
+			if waitsElsewhere && st.BacklogRecords == 0 {
 				fmt.Fprintln(progress.out, "still waiting for", waitsFor)
 			}
 		}
@@ -195,6 +201,7 @@ func describeResult(st *admin.Status) string {
 	if rest := st.Files().Remainder(); rest != "" {
 		except = append(except, rest)
 	}
+	except = append(except, describeOtherBacklogs(st.Handoff)...)
 	has := func(name string) bool {
 		return slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.Name == name })
 	}

@@ -4,6 +4,9 @@
 //	what is left                                 lenient    at exit    strict
 //	a backlog, or records that were not tried    Pending    Pending    Pending
 //	rows of an outbox, or an unreachable one     Pending    Complete   Pending
+//	a backlog in the bucket that weir can adopt  Pending    Complete   Pending
+//	one that another weir holds                  Complete   Complete   Pending
+//	one that this weir cannot adopt              Complete   Complete   Failed
 //	records that need a missing key              Pending    Pending    Pending
 //	parked records, unfinished lines             Complete   Pending    Pending
 //	unknown, because the WAL is stalled          Complete   Pending    Pending
@@ -42,9 +45,11 @@ type Rest struct {
 
 	Parked          int64
 	UnfinishedLines int
+	HeldBacklogs    int  // in the hand-off's bucket, by weirs that are alive
 	CannotStore     bool // the sources wait for the WAL, perhaps with records
 
 	Dead               int64
+	UnclaimedBacklogs  int // in the hand-off's bucket; weir is busy as long as it can adopt one of them
 	UnreadablePaths    int
 	UnreadableSegments int
 	ItemsDiscarded     uint64   // by the endpoints, since startup
@@ -64,9 +69,9 @@ func (r Rest) Lenient() Verdict {
 
 // Strict is Complete only if everything has arrived.
 func (r Rest) Strict() Verdict {
-	mayStillArrive := r.Parked > 0 || r.UnfinishedLines > 0 || r.CannotStore
+	mayStillArrive := r.Parked > 0 || r.UnfinishedLines > 0 || r.CannotStore || r.HeldBacklogs > 0
 	refused := r.Dead > 0 || r.ItemsDiscarded > 0
-	unreadable := r.UnreadablePaths > 0 || r.UnreadableSegments > 0
+	unreadable := r.UnreadablePaths > 0 || r.UnreadableSegments > 0 || r.UnclaimedBacklogs > 0
 	switch {
 	case r.Lenient() == Pending || mayStillArrive:
 		return Pending
@@ -134,6 +139,11 @@ func Of(st *admin.Status) Rest {
 	r.CannotStore = slices.ContainsFunc(st.Conditions, stopsAllSources)
 	r.Busy = searching || holdsParked || slices.ContainsFunc(st.Sinks, deliversLetters)
 	r.Unknown = slices.ContainsFunc(st.Conditions, stopsSource)
+	if h := st.Handoff; h != nil {
+		r.Busy = r.Busy || h.Busy
+		r.HeldBacklogs = h.HeldBacklogs()
+		r.UnclaimedBacklogs = h.UnclaimedBacklogs
+	}
 	return r
 }
 

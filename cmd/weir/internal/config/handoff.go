@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/pasted"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/s3sink"
 )
@@ -131,6 +132,18 @@ func (c *Config) checkHandoff(l *setting.Loader) {
 
 // HandsOff reports whether the records of s are copied to the bucket, and other weirs' records adopted for s.
 func (c *Config) HandsOff(s *Sink) bool { return c.Handoff.IsOn() && !s.Unchosen() }
+
+// adoptedPrefix and the name of a sink make the source of the records that were adopted for that sink. No configured
+// source can have such a name.
+const adoptedPrefix = "handoff:"
+
+// AdoptedRoute returns the route of the records that are adopted for s. No other sink takes them.
+func (s *Sink) AdoptedRoute() Route {
+	return Route{Source: adoptedPrefix + s.Name, Form: opening.Forwarded}
+}
+
+// IsAdopted reports whether the records of r are copies of those in the hand-off's bucket.
+func (r Route) IsAdopted() bool { return strings.HasPrefix(r.Source, adoptedPrefix) }
 
 // handoffHints warns of a sink that takes no part, and of a linger that makes records wait long enough to be copied.
 func (c *Config) handoffHints(s *Sink) []string {

@@ -26,7 +26,7 @@ func (c *Config) RoutingOf(s *Sink, r Route) Routing {
 		return Elsewhere
 	}
 	withinPaths := slices.ContainsFunc(s.prefixes(), func(p string) bool { return isUnder(r.Path, p) })
-	hasNoPaths := r.Source == Socket ||
+	hasNoPaths := r.Source == Socket || r.IsAdopted() ||
 		slices.ContainsFunc(c.AllSources(), func(in Source) bool { return in.Name == r.Source && !in.hasPaths() })
 	if withinPaths || hasNoPaths && c.wants(s, r) {
 		return Routed

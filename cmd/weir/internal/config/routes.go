@@ -104,6 +104,9 @@ func (s *Sink) prefixes() []string {
 }
 
 func (s *Sink) selects(source string) bool {
+	if sink, isAdopted := strings.CutPrefix(source, adoptedPrefix); isAdopted {
+		return sink == s.Name
+	}
 	return len(s.Source) == 0 || slices.Contains(s.Source, source)
 }
 
@@ -176,6 +179,9 @@ func (c *Config) Routes() []Route {
 		routes = append(routes, c.RoutesOf(&in)...)
 	}
 	for _, s := range c.AllSinks() {
+		if c.HandsOff(s) {
+			routes = append(routes, s.AdoptedRoute())
+		}
 		for _, name := range s.Source {
 			if !slices.ContainsFunc(routes, func(r Route) bool { return r.Source == name }) {
 				routes = append(routes, Route{Source: name})
@@ -188,7 +194,8 @@ func (c *Config) Routes() []Route {
 // StoresSources reports whether the log must store each record's route: a sink filters by source, or
 // may do so after a restart while records of several sources are still waiting.
 func (c *Config) StoresSources() bool {
-	return len(c.AllSources()) > 0 || slices.ContainsFunc(c.Sinks, func(s Sink) bool { return len(s.Source) > 0 })
+	hasOtherSources := len(c.AllSources()) > 0 || c.Handoff.IsOn()
+	return hasOtherSources || slices.ContainsFunc(c.Sinks, func(s Sink) bool { return len(s.Source) > 0 })
 }
 
 // checkRoutes checks that every source has a sink that can deliver its records. sources has their loaders.

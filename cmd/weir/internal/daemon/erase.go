@@ -32,6 +32,7 @@ type eraser struct {
 	settings *settings
 	storage  *storage
 	sinks    *sinkSet
+	handoff  *handoffPart
 
 	erasing  sync.Mutex // held by erase
 	rewrites stages.Counter
@@ -60,6 +61,10 @@ func (er *eraser) erase(ctx context.Context, until time.Time, wait time.Duration
 		left = append(left, er.eraseLetters(ctx, store, wait))
 	}
 	left = append(left, er.findUnmanaged())
+	if err := er.handoff.tidy(ctx); err != nil {
+		left = append(left, fmt.Errorf("the hand-off's bucket may still hold delivered or dropped records: %w: run weir "+
+			"erase again once the bucket works", err))
+	}
 	if kept, _ := er.storage.data.ReadDir(quarantine.Dir); len(kept) > 0 {
 		left = append(left, fmt.Errorf("%s/ has copies of damaged or unreadable data, which may hold any record: see "+
 			"weir quarantine list, and delete the files that you no longer need. Keep those that end in .segment, "+

@@ -85,9 +85,21 @@ func (v *delivery) hasWork() bool { return v.Undelivered().HasWork() && !v.Stats
 type remains struct {
 	completion.Rest
 	lost uint64 // the records of Losses, as far as they are known
+	// ofRemoved is the part of Rest that is in the queues of removed sinks, which the hand-off does not copy.
+	ofRemoved completion.Rest
+	handedOff handedOff
 }
 
-func (r remains) any() bool { return r.AtExit() != completion.Complete }
+// any leaves out the records that a complete hand-off has copied, because another weir will deliver them.
+func (r remains) any() bool {
+	if r.handedOff.isComplete {
+		r.Backlog = 0
+		r.Parked = r.ofRemoved.Parked
+		r.Requeued = r.ofRemoved.Requeued
+		r.Dead = r.ofRemoved.Dead
+	}
+	return r.AtExit() != completion.Complete
+}
 
 func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
 
@@ -108,7 +120,9 @@ func (sd *shutdown) remaining() (r remains) {
 		r.Backlog += records
 	}
 	for _, q := range sd.sinks.removed {
-		r.AddQueue(q.Undelivered().Queue(), true)
+		queue := q.Undelivered().Queue()
+		r.AddQueue(queue, true)
+		r.ofRemoved.AddQueue(queue, true)
 	}
 	r.MissingKeys = len(sd.storage.codec.Missing())
 	bySink := map[string]account.Losses{}
@@ -130,6 +144,9 @@ func (sd *shutdown) logStopped(r remains) {
 		if n > 0 {
 			attrs = append(attrs, key, n)
 		}
+	}
+	if r.handedOff.isOn {
+		attrs = append(attrs, "records_handed_off", r.handedOff.records)
 	}
 	addIfAny("unread_bytes", r.UnreadBytes)
 	addIfAny("unreadable_paths", int64(r.UnreadablePaths))

@@ -17,6 +17,7 @@ type shutdown struct {
 	inputs   *inputs
 	reporter *reporter
 	outside  *outside
+	handoff  *handoffPart
 }
 
 // run takes the error that has ended serving, and when ctx was canceled. Either may be nil.
@@ -24,6 +25,7 @@ func (sd *shutdown) run(ctx context.Context, err error, canceledAt *time.Time, c
 	sd.outside.notifyState("STOPPING=1")
 	timeout := sd.settings.config().ShutdownTimeout
 	sd.log.Info("stopping", "timeout", timeout)
+	sd.handoff.endAdoption()
 	begun := time.Now()
 	if canceledAt != nil {
 		begun = *canceledAt // a reload in progress may have delayed the shutdown
@@ -65,9 +67,11 @@ func (sd *shutdown) stop(limit context.Context, drained <-chan error) (left rema
 	case <-limit.Done():
 		sd.log.Warn("a delivery did not finish in time; it will be retried at the next start")
 	}
+	inBucket := sd.handoff.stop(limit)
 	// The quarantine comes first, because its records move to the dead letters.
 	quarantined, isCounted := sd.storage.quarantined.unreadable(limit, sd.storage.data)
 	left = sd.remaining()
+	left.handedOff = inBucket
 	left.UnreadableSegments = quarantined
 	left.Unknown = !isCounted || sd.inputs.sources.FilesAreUnknown()
 	err = errors.Join(err, sd.outside.admin.Shutdown(limit))

@@ -35,6 +35,7 @@ type reporter struct {
 	inputs   *inputs
 	keyStore *keyStore
 	reloader *reloader
+	handoff  *handoffPart
 
 	version, commit string
 	unreadConfig    string
@@ -65,6 +66,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		LowSpace:  rp.storage.engine.LowSpace(),
 		Producers: rp.inputs.producers(), Replays: rp.replays.List(),
 	}
+	st.Handoff = rp.handoff.status() // It comes before the log, into which adopted records move.
 	rp.inputs.sources.Describe(&st)
 	if period := rp.retainer.retention(&cfg); period > 0 {
 		bytes, since := rp.storage.engine.Retained()

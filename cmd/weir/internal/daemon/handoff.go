@@ -1,0 +1,160 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff/s3bucket"
+	"github.com/weir-agent/weir/internal/engine/tracking"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+const (
+	// closingTime is what the hand-off leaves of a stop's time at most, for counting and for closing the log.
+	closingTime = time.Second
+	// tidyTimeout limits how long a command waits for the bucket.
+	tidyTimeout = time.Minute
+)
+
+// handoffPart connects the hand-off to the daemon. Without [handoff], its methods do nothing. Its fields are fixed once
+// the daemon has opened.
+type handoffPart struct {
+	loggers
+	storage  *storage
+	sinks    *sinkSet
+	keyStore *keyStore
+
+	handoff     *handoff.Handoff // nil if it is off
+	closeBucket func()
+}
+
+// open must be called before the engine runs.
+func (p *handoffPart) open(cfg *config.Config) error {
+	var sinks []handoff.Sink
+	for i, s := range cfg.AllSinks() {
+		if cfg.HandsOff(s) {
+			sinks = append(sinks, handoff.Sink{
+				ID: handoff.SinkID{Name: s.Name, Type: s.Type}, Delivery: p.sinks.deliveries[i].Delivery,
+				Adopted: record.Source(p.storage.routes.Of(s.AdoptedRoute())),
+			})
+		}
+	}
+	if len(sinks) > 0 {
+		if err := p.connect(cfg, sinks); err != nil {
+			return err
+		}
+	}
+	// An earlier run may have adopted records for a sink that is gone, or with a hand-off that is off now. The bucket
+	// still has them, so the engine withdraws them.
+	for n, route := range p.storage.routes {
+		if source := record.Source(n); route.IsAdopted() && !p.storage.engine.IsTracked(source) {
+			p.storage.engine.Track(tracking.Options{Source: source})
+		}
+	}
+	return nil
+}
+
+func (p *handoffPart) connect(cfg *config.Config, sinks []handoff.Sink) error {
+	where, err := cfg.Handoff.Bucket()
+	if err != nil {
+		return fmt.Errorf("handoff.url: %w", err)
+	}
+	bucket, closeBucket, err := s3bucket.New(s3bucket.Options{
+		Bucket: where.Name, Endpoint: where.Endpoint, Region: where.Region, PathStyle: where.PathStyle,
+		Prefix: where.Prefix,
+	})
+	if err != nil {
+		return err
+	}
+	machine, _ := os.Hostname() // The name only helps whoever reads a lease.
+	p.closeBucket = closeBucket
+	p.handoff = handoff.New(handoff.Options{
+		Bucket: bucket, Target: where.Target(), Host: cmp.Or(cfg.Hostname, machine), Interval: cfg.Handoff.Interval,
+		Engine: p.storage.engine, Records: p.storage.records, Sinks: sinks,
+		Keys: func() [][]byte { return p.keyStore.keyring().Keys },
+		Log:  p.log, Unlimited: p.unlimited,
+	})
+	return nil
+}
+
+func (p *handoffPart) start() {
+	if p.handoff != nil {
+		p.log.Info("handing off", "to", p.handoff.Status().Target)
+		p.handoff.Start()
+	}
+}
+
+func (p *handoffPart) status() *admin.Handoff {
+	if p.handoff == nil {
+		return nil
+	}
+	return p.handoff.Status()
+}
+
+// refresh implements admin.Options.ListBacklogs.
+func (p *handoffPart) refresh() {
+	if p.handoff != nil {
+		p.handoff.Refresh()
+	}
+}
+
+// tidy removes the finished records from the bucket.
+func (p *handoffPart) tidy(ctx context.Context) error {
+	if p.handoff == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, tidyTimeout)
+	defer cancel()
+	return p.handoff.Tidy(ctx)
+}
+
+// discard implements admin.Options.Discard.
+func (p *handoffPart) discard(ctx context.Context, sink string) (uint64, error) {
+	n, err := p.sinks.discard(ctx, sink)
+	if err != nil {
+		return n, err
+	}
+	if err := p.tidy(ctx); err != nil {
+		return n, fmt.Errorf("their copies may still be in the hand-off's bucket, and would be delivered if weir stopped "+
+			"now. weir keeps trying to delete them: %w", err)
+	}
+	return n, nil
+}
+
+func (p *handoffPart) endAdoption() {
+	if p.handoff != nil {
+		p.handoff.EndAdoption()
+	}
+}
+
+// handedOff is what a stop has left in the bucket.
+type handedOff struct {
+	isOn bool
+	// records is the count of the sink that has the most.
+	records int64
+	// isComplete is true if the bucket has every record that waits for a configured sink.
+	isComplete bool
+}
+
+// stop copies what the drains have left. limit must have a deadline.
+func (p *handoffPart) stop(limit context.Context) handedOff {
+	if p.handoff == nil {
+		return handedOff{}
+	}
+	defer p.closeBucket()
+	deadline, _ := limit.Deadline()
+	ctx, cancel := context.WithDeadline(limit, deadline.Add(-min(closingTime, time.Until(deadline)/4)))
+	defer cancel()
+	all := handedOff{isOn: true, isComplete: true}
+	for _, result := range p.handoff.Stop(ctx) {
+		all.records = max(all.records, result.HandedOff)
+		all.isComplete = all.isComplete && result.IsComplete
+	}
+	return all
+}

@@ -1,0 +1,183 @@
+package handoff
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+// Bucket is the part of an object store under one prefix. All names are relative to that prefix. Each method makes one
+// request, which may have taken effect even if it fails. It must be safe for concurrent use, and its errors must have
+// no secret.
+type Bucket interface {
+	// Put stores an object atomically, and returns its entity tag. It fails with ErrChanged if the condition is false.
+	// It may ignore the condition.
+	Put(ctx context.Context, name string, data []byte, c Condition) (tag string, err error)
+	// Get returns the first maxBytes of an object. It fails with ErrMissing or ErrDenied where those apply.
+	Get(ctx context.Context, name string, maxBytes int64) (data []byte, tag string, err error)
+	// Delete removes an object, which need not exist.
+	Delete(ctx context.Context, name string) error
+	// List returns one page of what lies directly in a folder. The folder is empty, or ends with a slash. The token is
+	// empty for the first page.
+	List(ctx context.Context, folder, token string) (Page, error)
+}
+
+// These are the errors that a Bucket distinguishes.
+var (
+	ErrChanged = errors.New("the object has changed")
+	ErrMissing = errors.New("the object does not exist")
+	ErrDenied  = errors.New("the server refuses access")
+)
+
+// Condition says when a Put may take effect. The zero value is always true.
+type Condition struct {
+	IsAbsent bool
+	HasTag   string
+}
+
+// Page is a part of a listing.
+type Page struct {
+	Entries []Entry
+	Next    string // the token of the next page; empty after the last
+}
+
+// Entry is an object, or a folder if its name ends with a slash. The name is relative to the folder that was listed.
+type Entry struct {
+	Name, Tag string
+	Bytes     int64
+	Age       time.Duration // by the server's clock
+}
+
+const (
+	// A request may take requestTimeout, and a further second for each slowestBytesPerSecond of its object.
+	requestTimeout        = 10 * time.Second
+	slowestBytesPerSecond = 32 << 10
+	// parallelRequests limits the concurrent requests of one copier or adopter.
+	parallelRequests = 16
+	// A listing ends after maxListedEntries or maxListedPages.
+	maxListedEntries = 100_000
+	maxListedPages   = 1000
+)
+
+// client gives each request to a Bucket a timeout, and counts it. It is safe for concurrent use.
+type client struct {
+	bucket Bucket
+
+	puts, gets, deletes, lists, failures atomic.Uint64
+}
+
+// call makes one request that transfers about that many bytes.
+func (c *client) call(ctx context.Context, count *atomic.Uint64, bytes int64, request func(context.Context) error) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	timeout := requestTimeout + time.Duration(bytes/slowestBytesPerSecond)*time.Second
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	count.Add(1)
+	err := request(limited)
+	if err == nil || errors.Is(err, ErrChanged) || errors.Is(err, ErrMissing) {
+		return err
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+	c.failures.Add(1)
+	if limited.Err() != nil {
+		return errors.New("the bucket did not answer in time")
+	}
+	return err
+}
+
+func (c *client) put(ctx context.Context, name string, data []byte, condition Condition) (tag string, err error) {
+	err = c.call(ctx, &c.puts, int64(len(data)), func(ctx context.Context) (err error) {
+		tag, err = c.bucket.Put(ctx, name, data, condition)
+		return err
+	})
+	return tag, describe("write to", err)
+}
+
+// get reads up to maxBytes of an object whose size is expected to be about bytes.
+func (c *client) get(ctx context.Context, name string, bytes, maxBytes int64) (data []byte, tag string, err error) {
+	err = c.call(ctx, &c.gets, bytes, func(ctx context.Context) (err error) {
+		data, tag, err = c.bucket.Get(ctx, name, maxBytes)
+		return err
+	})
+	return data, tag, describe("read from", err)
+}
+
+func (c *client) delete(ctx context.Context, name string) error {
+	err := c.call(ctx, &c.deletes, 0, func(ctx context.Context) error { return c.bucket.Delete(ctx, name) })
+	return describe("delete from", err)
+}
+
+// list returns the entries of a folder, in no order. isCut says that it has more than the limits allow.
+func (c *client) list(ctx context.Context, folder string) (all []Entry, isCut bool, err error) {
+	var page Page
+	for range maxListedPages {
+		err := c.call(ctx, &c.lists, 0, func(ctx context.Context) (err error) {
+			page, err = c.bucket.List(ctx, folder, page.Next)
+			return err
+		})
+		if err != nil {
+			return nil, false, describe("list", err)
+		}
+		all = append(all, page.Entries...)
+		if page.Next == "" && len(all) <= maxListedEntries {
+			return all, false, nil
+		}
+		if len(all) >= maxListedEntries {
+			break
+		}
+	}
+	return all[:min(len(all), maxListedEntries)], true, nil
+}
+
+// describe leaves out the object's name, so that the text stays the same while a failure lasts.
+func describe(operation string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s the bucket: %w", operation, err)
+}
+
+func (c *client) requests() admin.HandoffRequests {
+	return admin.HandoffRequests{Put: c.puts.Load(), Get: c.gets.Load(), Delete: c.deletes.Load(), List: c.lists.Load()}
+}
+
+// pacer runs requests in parallel while the bucket works. After a failure, one request must succeed first.
+type pacer struct{ hasFailed bool }
+
+// each calls request for each index below n, and returns the first error. It starts no further call after an error.
+func (p *pacer) each(n int, request func(i int) error) error {
+	var next atomic.Int64
+	if p.hasFailed && n > 0 {
+		if err := request(0); err != nil {
+			return err
+		}
+		p.hasFailed = false
+		next.Store(1)
+	}
+	var failure atomic.Pointer[error]
+	var workers sync.WaitGroup
+	for range min(n, parallelRequests) {
+		workers.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n && failure.Load() == nil; i = int(next.Add(1)) - 1 {
+				if err := request(i); err != nil {
+					failure.CompareAndSwap(nil, &err)
+				}
+			}
+		})
+	}
+	workers.Wait()
+	if err := failure.Load(); err != nil {
+		p.hasFailed = true
+		return *err
+	}
+	return nil
+}

@@ -1,0 +1,33 @@
+// Package handoff copies the records that wait for a sink to a bucket, and delivers those that other weirs have left
+// there. docs/reference/handoff.md has the guarantee, the format and the limits.
+//
+// # The invariant
+//
+// A record leaves the bucket only after a sink has finished it, or after it is in another object.
+//
+// An object never changes. Each upload gets a name that has not existed before, so whoever has seen an object knows its
+// records for good. To remove some records, a weir stores the others under a new name, and then deletes the old object.
+// Deleting is therefore the only way to lose a record, and two places decide it: copier.collect for a weir's own
+// objects, and adopter.collect and adopter.shrink for adopted ones. Each relies only on its own sink, and on objects
+// that it has stored itself after the old one. No weir deletes an object because of what another weir has done or
+// will do, so any number of them may work on one backlog, and a request may take effect late, twice or unconditionally.
+// Leases only prevent duplicates.
+//
+// # The parts
+//
+// Each sink has a copier, which keeps this weir's backlog in the bucket, and an adopter, which delivers other backlogs.
+// One directory lists the prefix for all of them. Each part, and each lease, runs in its own goroutine. None of them
+// holds a lock during a request, and neither an ack nor a drain ever waits for them.
+//
+// # The states of a backlog
+//
+//	from             to        when
+//	absent           owned     a record has waited for an interval, or is left at a stop
+//	owned            absent    the sink has finished all its records
+//	owned, adopted   free      its weir stops, or its lease expires
+//	owned            free      it has an object that its owner cannot account for; the owner's other objects move first
+//	free             adopted   a weir with that sink writes the lease, on condition that it is unchanged
+//	adopted          absent    the sink has finished all records, or the dead letters have moved to another backlog
+//	adopted          free      only objects are left that the adopter cannot read
+//	free, adopted    owned     the owner returns and overwrites the lease; the adopter then withdraws its copies
+package handoff

@@ -1,0 +1,96 @@
+package handoff
+
+import (
+	"crypto/rand"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/wab"
+)
+
+// This file has the names in the bucket (docs/reference/handoff.md, "The layout").
+
+const leaseSuffix = ".lease"
+
+var (
+	backlogPattern = regexp.MustCompile(`^([a-z0-9_-]{1,32})-([a-z0-9]{1,32})\.\d{8}T\d{6}-[a-z2-7]{12}$`)
+	objectPattern  = regexp.MustCompile(`^(\d{2})-(\d{19})-(\d{10})-(\d{10})-([0-9a-f]{16})-(\d{4})-([a-z2-7]{12})$`)
+)
+
+// newToken returns 60 random bits.
+func newToken() string { return strings.ToLower(rand.Text()[:12]) }
+
+// SinkID says which sinks may deliver a backlog. A name alone would let a sink of another type take its records.
+type SinkID struct{ Name, Type string }
+
+// backlogName is the name of a backlog's folder, without the slash.
+type backlogName string
+
+func newBacklogName(sink SinkID) backlogName {
+	return backlogName(sink.Name + "-" + sink.Type + time.Now().UTC().Format(".20060102T150405-") + newToken())
+}
+
+// sink returns false unless the name is valid.
+func (b backlogName) sink() (SinkID, bool) {
+	parts := backlogPattern.FindStringSubmatch(string(b))
+	if parts == nil {
+		return SinkID{}, false
+	}
+	return SinkID{Name: parts[1], Type: parts[2]}, true
+}
+
+func (b backlogName) folder() string           { return string(b) + "/" }
+func (b backlogName) lease() string            { return string(b) + leaseSuffix }
+func (b backlogName) path(o objectName) string { return b.folder() + o.String() }
+
+// objectName says where an object's records were in the log of their first owner, so the names of a backlog sort in
+// the order of delivery.
+type objectName struct {
+	shard       int
+	segment     uint64
+	first, last uint64 // indexes in the segment
+	// run is the run of the log that wrote the segment. It is 0 if the records come from several data directories.
+	run     uint64
+	records int
+	token   string
+}
+
+func (o objectName) String() string {
+	return fmt.Sprintf("%02d-%019d-%010d-%010d-%016x-%04d-%s", o.shard, o.segment, o.first, o.last, o.run, o.records,
+		o.token)
+}
+
+func parseObjectName(text string) (objectName, bool) {
+	parts := objectPattern.FindStringSubmatch(text)
+	if parts == nil {
+		return objectName{}, false
+	}
+	number := func(part, base int) uint64 {
+		n, _ := strconv.ParseUint(parts[part], base, 64) // The pattern allows no number that overflows.
+		return n
+	}
+	o := objectName{
+		shard: int(number(1, 10)), segment: number(2, 10), first: number(3, 10), last: number(4, 10),
+		run: number(5, 16), records: int(number(6, 10)), token: parts[7],
+	}
+	return o, o.first <= o.last && o.records > 0 && o.records <= uplink.MaxRecords
+}
+
+// positions returns the range of the log in which the records were.
+func (o objectName) positions() wab.Range {
+	return wab.Range{
+		From: wab.Position{Segment: o.segment, Index: o.first},
+		To:   wab.Position{Segment: o.segment, Index: o.last + 1},
+	}
+}
+
+// successor returns a new name in the same place of the order, for an object with that many records.
+func (o objectName) successor(records int) objectName {
+	o.records = records
+	o.token = newToken()
+	return o
+}

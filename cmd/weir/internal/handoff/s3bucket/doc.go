@@ -1,0 +1,11 @@
+// Package s3bucket connects the hand-off to S3 or a compatible server. The nos3 build tag excludes the client, and New
+// then returns an error.
+package s3bucket
+
+// Options says where the objects are. Credentials come from the default AWS credential chain.
+type Options struct {
+	Bucket, Endpoint, Region string
+	PathStyle                bool
+	// Prefix is empty, or ends with a slash.
+	Prefix string
+}

@@ -1,0 +1,242 @@
+package handoff
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weir-agent/weir/internal/test/testtier"
+)
+
+var (
+	historyCount = flag.Int("histories", 0, "how many histories TestHistoriesLoseNothing draws; 0: the tier's number")
+	firstSeed    = flag.Uint64("first-seed", 1, "the seed of the first of them")
+)
+
+// TestHistoriesLoseNothing draws histories of a fleet. A seed fixes the steps, but not how the goroutines interleave or
+// which names they choose, so the oracle must hold for every schedule.
+func TestHistoriesLoseNothing(t *testing.T) {
+	count := *historyCount
+	if count == 0 {
+		count = testtier.Size(24, 400)
+	}
+	for seed := *firstSeed; seed < *firstSeed+uint64(count); seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			simulate(t, seed, func(w *world) { newHistory(w, seed).run() })
+		})
+	}
+}
+
+// history draws the steps for a world.
+type history struct {
+	*world
+	draw *rand.Rand
+	// idle has the volumes that no pod uses, and that will be used again.
+	idle []*volume
+}
+
+func newHistory(w *world, seed uint64) *history {
+	h := &history{world: w, draw: rand.New(rand.NewPCG(seed, 0))}
+	if h.oneIn(3) {
+		w.addEndpoint()
+	}
+	if h.oneIn(3) {
+		w.keys = testKeys
+	}
+	if h.oneIn(4) {
+		w.orderKey = ""
+	}
+	if h.oneIn(2) {
+		w.padding = strings.Repeat("x", 3000) // A segment then fills within a history.
+	}
+	w.bucket.ignoresConditions = h.oneIn(4)
+	w.bucket.keepsFolders = h.oneIn(6)
+	if h.oneIn(3) {
+		w.bucket.pageEntries = 7
+		w.bucket.latency = 5 * time.Millisecond
+	}
+	for _, e := range w.endpoints {
+		e.rejects = true
+	}
+	return h
+}
+
+func (h *history) oneIn(n int) bool { return h.draw.IntN(n) == 0 }
+
+func (h *history) run() {
+	steps := []func(){
+		h.pushSome, h.pushSome, h.pushSome, h.pushSome, h.wait, h.wait, h.wait,
+		h.changeEndpoint, h.changeEndpoint, h.changeWeather,
+		h.startOne, h.startOne, h.stopOne, h.killOne, h.freezeOrThaw, h.misuseVolume,
+	}
+	h.start()
+	h.start()
+	h.setOutage(true)
+	for range 70 {
+		steps[h.draw.IntN(len(steps))]()
+	}
+	h.recover()
+}
+
+// anyPod returns nil if none runs.
+func (h *history) anyPod() *pod {
+	if len(h.pods) == 0 {
+		return nil
+	}
+	return h.pods[h.draw.IntN(len(h.pods))]
+}
+
+func (h *history) pushSome() {
+	p := h.anyPod()
+	if p == nil || p.isFrozen() {
+		return
+	}
+	for range 1 + h.draw.IntN(3) {
+		p.push(1 + h.draw.IntN(8))
+		if h.oneIn(8) {
+			p.pushRejected()
+		}
+		time.Sleep(time.Duration(h.draw.Int64N(int64(simInterval))))
+	}
+}
+
+// wait takes up to some intervals, or up to somewhat more than a lease.
+func (h *history) wait() {
+	limit := 3 * simInterval
+	if h.oneIn(4) {
+		limit = 2 * leaseTime
+	}
+	time.Sleep(time.Duration(h.draw.Int64N(int64(limit))))
+}
+
+func (h *history) changeEndpoint() {
+	e := h.endpoints[h.draw.IntN(len(h.endpoints))]
+	isDown := !h.oneIn(3)
+	latency := []time.Duration{10 * time.Millisecond, 300 * time.Millisecond, 2 * time.Second}[h.draw.IntN(3)]
+	h.note("%s is down: %v; its latency is %v", e.name, isDown, latency)
+	h.locked(func() {
+		e.isDown = isDown
+		e.latency = latency
+	})
+}
+
+func (h *history) changeWeather() {
+	all := []weather{fine, fine, fine, fine, down, hanging, losesResponses, delays}
+	h.setWeather(all[h.draw.IntN(len(all))])
+}
+
+func (h *history) startOne() {
+	switch {
+	case len(h.pods) >= 4:
+	case len(h.idle) > 0 && !h.oneIn(3):
+		h.restart(h.idle[0])
+		h.idle = h.idle[1:]
+	default:
+		h.start()
+	}
+}
+
+func (h *history) stopOne() {
+	if p := h.anyPod(); p != nil {
+		p.stop()
+		h.keepOrWipe(p.volume)
+	}
+}
+
+func (h *history) killOne() {
+	if p := h.anyPod(); p != nil {
+		p.kill()
+		h.keepOrWipe(p.volume)
+	}
+}
+
+func (h *history) keepOrWipe(v *volume) {
+	if h.oneIn(2) {
+		h.idle = append(h.idle, v)
+		return
+	}
+	h.note("the disk of %s is wiped", v.host)
+	h.excuseUnsafe(v)
+}
+
+func (h *history) freezeOrThaw() {
+	if i := slices.IndexFunc(h.pods, (*pod).isFrozen); i >= 0 {
+		h.note("%s thaws", h.pods[i].volume.host)
+		h.pods[i].thaw()
+	} else if p := h.anyPod(); p != nil {
+		p.freeze()
+	}
+}
+
+// misuseVolume takes a snapshot of a running pod's disk, which a further pod will use, or damages an idle volume.
+func (h *history) misuseVolume() {
+	if p := h.anyPod(); p != nil && h.oneIn(2) {
+		h.idle = append(h.idle, p.volume.snapshot(h.world))
+	} else if len(h.idle) > 0 {
+		h.idle[0].damage(h.world, h.draw)
+	}
+}
+
+// snapshot returns a copy of v, which owes nothing of its own yet.
+func (v *volume) snapshot(w *world) *volume {
+	w.note("the disk of %s is copied", v.host)
+	w.locked(func() { v.isDisordered = true })
+	return &volume{host: v.host, disk: v.disk.Clone(), isDisordered: true}
+}
+
+// damage flips a bit in a record of a segment or of a dead-letter queue, if v has any.
+func (v *volume) damage(w *world, draw *rand.Rand) {
+	var files []string
+	for _, name := range v.disk.Names() {
+		content, _ := v.disk.Bytes(name)
+		holdsRecords := strings.Contains(name, ".wab") || strings.Contains(name, "letters_")
+		if holdsRecords && len(bytes.TrimRight(content, "\x00")) > 1024 {
+			files = append(files, name)
+		}
+	}
+	if len(files) == 0 {
+		return
+	}
+	name := files[draw.IntN(len(files))]
+	content, _ := v.disk.Bytes(name)
+	offset := 512 + draw.Int64N(int64(len(bytes.TrimRight(content, "\x00"))-512))
+	w.note("the disk of %s is damaged in %s at %d", v.host, name, offset)
+	w.must(v.disk.FlipBit(name, offset, 0))
+	w.locked(func() { v.isDisordered = true })
+	w.excuseUnsafe(v)
+}
+
+// recover ends all faults, and wants every record to arrive. A dead letter is tried again only by the next weir that
+// adopts it, so all pods are replaced.
+func (h *history) recover() {
+	h.setWeather(fine)
+	for _, p := range h.pods {
+		p.thaw()
+	}
+	for _, v := range h.idle {
+		h.restart(v)
+	}
+	h.locked(func() {
+		for _, e := range h.endpoints {
+			e.isDown = false
+			e.latency = 10 * time.Millisecond
+		}
+	})
+	time.Sleep(time.Minute) // The delayed requests take effect.
+	h.locked(func() {
+		for _, e := range h.endpoints {
+			e.rejects = false
+		}
+	})
+	for _, p := range slices.Clone(h.pods) {
+		p.stop()
+	}
+	h.start()
+	h.settle(2 * time.Minute)
+}

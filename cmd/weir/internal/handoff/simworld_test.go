@@ -1,0 +1,384 @@
+package handoff
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// This file has the world of a simulation, and the oracle, which is the guarantee of docs/reference/handoff.md. The
+// engines and the hand-offs are real. They run in virtual time, on disks in memory.
+
+// world is a fleet, its bucket and its endpoints.
+type world struct {
+	t      *testing.T
+	random *rand.Rand // guarded by mu
+	began  time.Time
+
+	// These may be set before the first pod starts.
+	endpoints    []*endpoint
+	keys         [][]byte
+	orderKey     string
+	padding      string
+	segmentBytes int64
+	durability   record.Durability
+
+	pods, started []*pod
+	background    sync.WaitGroup
+
+	mu      sync.Mutex
+	bucket  simBucket
+	records map[string]*pushed // by payload
+	// givesUp is set by a test that discards records on purpose.
+	givesUp    bool
+	duplicates int
+	diary      strings.Builder
+}
+
+// endpoint is the destination of the sinks with one name. Its fields are guarded by world.mu.
+type endpoint struct {
+	name    string
+	index   int
+	isDown  bool
+	rejects bool
+	latency time.Duration
+	// arrived has the first arrivals of each volume's order keys.
+	arrived     map[stream][]*pushed
+	lastArrival time.Time
+}
+
+type stream struct {
+	volume *volume
+	key    int
+}
+
+// pushed is a record, and what became of it for each endpoint.
+type pushed struct {
+	volume      *volume
+	number, key int
+	payload     string
+	isRejected  bool
+	ackedAt     time.Time
+	ackedID     record.ID
+	fates       []fate
+}
+
+type fate struct {
+	isAccepted bool
+	acceptedID record.ID
+	// objects counts those that have it now. uploadedAt is when the first one was stored, or zero.
+	objects    int
+	uploadedAt time.Time
+	// isExcused is set if the guarantee did not cover it when its disk was lost.
+	isExcused bool
+}
+
+func (f *fate) isSafe() bool { return f.isAccepted || f.objects > 0 }
+
+var testKeys = [][]byte{bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)}
+
+// simulate runs a history in a world with one endpoint.
+func simulate(t *testing.T, seed uint64, history func(*world)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{
+			t: t, random: rand.New(rand.NewPCG(seed, 1)), began: time.Now(), records: map[string]*pushed{},
+			orderKey: "{.key}", segmentBytes: 64 << 10, durability: record.Durable,
+			bucket: simBucket{
+				objects: map[string]simObject{}, folders: map[string]bool{}, latency: 50 * time.Millisecond, pageEntries: 1000,
+			},
+		}
+		w.addEndpoint()
+		defer w.close()
+		history(w)
+	})
+}
+
+func (w *world) close() {
+	for _, p := range slices.Clone(w.pods) {
+		p.kill()
+	}
+	w.background.Wait()
+	time.Sleep(time.Minute) // The requests of the dead pods end.
+	if !w.t.Failed() {
+		return
+	}
+	w.t.Log("the history:\n" + w.diary.String())
+	for _, p := range w.started {
+		lines := slices.DeleteFunc(strings.Split(p.log.String(), "\n"), func(line string) bool {
+			return !strings.Contains(line, "backlog") && !strings.Contains(line, "hand-off")
+		})
+		w.t.Logf("%s:\n%s", p.volume.host, strings.Join(lines, "\n"))
+	}
+}
+
+func (w *world) addEndpoint() {
+	n := len(w.endpoints)
+	w.endpoints = append(w.endpoints, &endpoint{
+		name: fmt.Sprint("sink-", n), index: n, latency: 10 * time.Millisecond, arrived: map[stream][]*pushed{},
+	})
+}
+
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *world) locked(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+}
+
+func (w *world) note(format string, args ...any) {
+	w.locked(func() { fmt.Fprintf(&w.diary, "%v: %s\n", time.Since(w.began), fmt.Sprintf(format, args...)) })
+}
+
+func (w *world) remove(p *pod) {
+	w.pods = slices.DeleteFunc(w.pods, func(other *pod) bool { return other == p })
+}
+
+func (w *world) setOutage(isDown bool) {
+	w.note("the endpoints are down: %v", isDown)
+	w.locked(func() {
+		for _, e := range w.endpoints {
+			e.isDown = isDown
+		}
+	})
+}
+
+func (w *world) setWeather(next weather) {
+	w.note("the bucket has weather %d", next)
+	w.locked(func() {
+		if next == fine && w.bucket.weather != fine {
+			w.bucket.fineSince = time.Now()
+		}
+		w.bucket.weather = next
+	})
+}
+
+func (w *world) objectNames() (names []string) {
+	w.locked(func() { names = slices.Sorted(maps.Keys(w.bucket.objects)) })
+	return names
+}
+
+func (w *world) endpointOf(object string) *endpoint {
+	backlog, _, _ := strings.Cut(object, "/")
+	sink, _ := backlogName(backlog).sink()
+	return w.endpoints[slices.IndexFunc(w.endpoints, func(e *endpoint) bool { return e.name == sink.Name })]
+}
+
+// noteUploadLocked returns the records of an object that a pod has written.
+func (w *world) noteUploadLocked(path string, data []byte) (records []*pushed) {
+	_, text, _ := strings.Cut(path, "/")
+	name, _ := parseObjectName(text)
+	decoded, err := (&codec{keys: func() [][]byte { return testKeys }}).decode(data, name.records)
+	if err != nil {
+		w.t.Errorf("the object %s cannot be read: %v", path, err)
+	}
+	if len(w.keys) > 0 && keyIDOf(data) == 0 {
+		w.t.Errorf("the object %s is not encrypted", path)
+	}
+	for _, d := range decoded {
+		r := w.records[string(d.Payload)]
+		if r == nil {
+			w.t.Errorf("the object %s has the record %q, which no producer has pushed", path, d.Payload)
+			continue
+		}
+		records = append(records, r)
+	}
+	return records
+}
+
+func (w *world) setObjectLocked(path string, o simObject) {
+	_, existed := w.bucket.objects[path]
+	w.bucket.objects[path] = o
+	if existed {
+		return
+	}
+	for _, r := range o.records {
+		f := &r.fates[w.endpointOf(path).index]
+		f.objects++
+		if f.uploadedAt.IsZero() {
+			f.uploadedAt = time.Now()
+		}
+	}
+}
+
+// deleteObjectLocked checks the invariant.
+func (w *world) deleteObjectLocked(path string) {
+	o := w.bucket.objects[path]
+	delete(w.bucket.objects, path)
+	for _, r := range o.records {
+		f := &r.fates[w.endpointOf(path).index]
+		f.objects--
+		if !f.isSafe() && !w.givesUp {
+			w.t.Errorf("record %d has left the bucket with %s, undelivered and in no other object", r.number, path)
+			return
+		}
+	}
+}
+
+// receiveLocked checks each record against its ack, and its first arrival against the order.
+func (w *world) receiveLocked(e *endpoint, b sinks.Batch) (outcomes []sinks.Outcome) {
+	for i := range b.Records {
+		got := &b.Records[i]
+		r := w.records[string(got.Payload)]
+		if r != nil && r.isRejected && e.rejects {
+			outcomes = append(outcomes, sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Status: 400, Reason: "invalid"})
+			continue
+		}
+		outcomes = append(outcomes, sinks.Outcome{Verdict: sinks.Delivered})
+		if r == nil {
+			if got.Origin.Source != "outbox" {
+				w.t.Errorf("%s got the record %q, which no producer has pushed", e.name, got.Payload)
+			}
+			continue
+		}
+		hasItsOrigin := got.Origin.Host == r.volume.host && got.Origin.Source == "socket"
+		f := &r.fates[e.index]
+		if !hasItsOrigin || !got.Appended.Equal(r.ackedAt) || f.isAccepted && got.ID != f.acceptedID {
+			w.t.Errorf("record %d arrived as %s from %+v, with the time %v", r.number, got.ID, got.Origin, got.Appended)
+		}
+		if f.isAccepted {
+			w.duplicates++
+			continue
+		}
+		f.isAccepted = true
+		f.acceptedID = got.ID
+		e.lastArrival = time.Now()
+		w.checkOrderLocked(e, r)
+	}
+	return outcomes
+}
+
+// checkOrderLocked allows one inversion: an adopter cannot wait for a record whose upload has failed while that of a
+// later one has succeeded.
+func (w *world) checkOrderLocked(e *endpoint, r *pushed) {
+	if w.orderKey == "" || r.isRejected || r.volume.isDisordered {
+		return
+	}
+	s := stream{r.volume, r.key}
+	uploadedAt := r.fates[e.index].uploadedAt
+	for _, earlier := range slices.Backward(e.arrived[s]) {
+		if earlier.number < r.number {
+			break
+		}
+		overtakerAt := earlier.fates[e.index].uploadedAt
+		hadGap := !overtakerAt.IsZero() && (uploadedAt.IsZero() || uploadedAt.After(overtakerAt))
+		if !hadGap {
+			w.t.Errorf("at %v, record %d arrived at %s after record %d", time.Since(w.began), r.number, e.name, earlier.number)
+			break
+		}
+	}
+	e.arrived[s] = append(e.arrived[s], r)
+}
+
+// wasFineLocked reports whether the bucket has worked since some time before from, so that no failure is left over.
+func (w *world) wasFineLocked(from time.Time) bool {
+	return w.bucket.weather == fine && w.bucket.fineSince.Add(2*requestTimeout).Before(from)
+}
+
+// checkKill wants each record to be safe that the pod has had for two intervals and one upload.
+func (w *world) checkKill(p *pod) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	covered := time.Now().Add(-2*simInterval - w.bucket.latency)
+	hadTime := p.thawed == nil && p.runningSince.Before(covered) && w.wasFineLocked(covered)
+	if !hadTime || w.givesUp {
+		return
+	}
+	for _, r := range p.volume.pushed {
+		isUnsafe := func(f fate) bool { return !f.isSafe() && !f.isExcused }
+		if r.ackedAt.Before(covered) && slices.ContainsFunc(r.fates, isUnsafe) {
+			w.t.Errorf("at %v, record %d has had no copy for %v", time.Since(w.began), r.number, time.Since(r.ackedAt))
+			return
+		}
+	}
+}
+
+// checkStop wants a stop to be complete if the bucket works, and each record to be safe if the stop claims that.
+func (w *world) checkStop(p *pod, results []Result, began time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i, result := range results {
+		if !result.IsComplete && w.wasFineLocked(began) {
+			w.t.Errorf("at %v, the stop of %s is incomplete", time.Since(w.began), p.volume.host)
+		}
+		for _, r := range p.volume.pushed {
+			if f := r.fates[i]; result.IsComplete && !f.isSafe() && !f.isExcused && !w.givesUp {
+				w.t.Errorf("at %v, record %d has no copy after a complete stop", time.Since(w.began), r.number)
+				break
+			}
+		}
+	}
+}
+
+// excuseUnsafe is called when a volume loses records. The checks above have shown that it may lose these.
+func (w *world) excuseUnsafe(v *volume) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range v.pushed {
+		for i := range r.fates {
+			r.fates[i].isExcused = r.fates[i].isExcused || !r.fates[i].isSafe()
+		}
+	}
+}
+
+// missing counts the deliveries that are owed.
+func (w *world) missing() (n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range w.records {
+		for _, f := range r.fates {
+			if !f.isAccepted && !f.isExcused {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// await returns once done is true, and fails the test if that takes longer than limit.
+func (w *world) await(what string, limit time.Duration, done func() bool) {
+	w.t.Helper()
+	for deadline := time.Now().Add(limit); !done(); time.Sleep(time.Second / 4) {
+		if time.Now().After(deadline) {
+			w.t.Fatalf("still waiting for %s after %v: %d deliveries are missing, and the bucket has %q", what, limit,
+				w.missing(), w.objectNames())
+		}
+	}
+}
+
+// settle waits until all that is owed has arrived and the bucket is empty. It then compares the ids.
+func (w *world) settle(limit time.Duration) {
+	w.t.Helper()
+	w.await("all records and an empty bucket", limit, func() bool { return w.missing() == 0 && len(w.objectNames()) == 0 })
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range w.records {
+		if slices.ContainsFunc(r.fates, func(f fate) bool { return f.isAccepted && f.acceptedID != r.ackedID }) {
+			w.t.Fatalf("record %d has arrived under another id than that of its ack", r.number)
+		}
+	}
+}
+
+func (w *world) wantDuplicates(most int) {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.duplicates > most {
+		w.t.Errorf("%d records arrived twice, and at most %d may", w.duplicates, most)
+	}
+}

@@ -1,0 +1,111 @@
+package handoff
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+)
+
+// Status describes the hand-off. It does no I/O.
+func (h *Handoff) Status() *admin.Handoff {
+	st := &admin.Handoff{
+		Target: h.target, IntervalSeconds: h.interval.Seconds(), IncompleteStop: h.stoppedIncomplete.Load(),
+		Requests: h.client.requests(), FailedRequests: h.client.failures.Load(),
+	}
+	if since, err := h.trouble.current(); err != nil {
+		st.Failure = oneLine(err)
+		st.FailingSince = &since
+	}
+	var sinks []SinkID
+	for _, s := range h.sinks {
+		sinks = append(sinks, s.id)
+	}
+	// A backlog moves from the directory to an adopter and back, so the directory is asked before and after.
+	var before admin.Handoff
+	h.directory.describe(&before, sinks)
+	st.Busy = before.Busy
+	for _, s := range h.sinks {
+		adopted := s.adopter.describe(st)
+		s.copier.describe(st, adopted)
+	}
+	h.directory.describe(st, sinks)
+	return st
+}
+
+// describe adds the other backlogs to st. sinks are those of this weir.
+func (d *directory) describe(st *admin.Handoff, sinks []SinkID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.listedAt.IsZero() {
+		st.ListedAt = new(d.listedAt)
+	}
+	isOutdated := d.listedAt.IsZero() || d.listedAt.Before(d.wantedAfter)
+	st.Busy = st.Busy || isOutdated
+	st.RefusedObjects = d.foreign.count
+	st.LastRefusal = d.foreign.last
+	for name, role := range d.roles {
+		if role == owns {
+			st.OwnBacklogs = append(st.OwnBacklogs, string(name))
+		}
+	}
+	slices.Sort(st.OwnBacklogs)
+	var lastRefused backlogName
+	for name, s := range d.backlogs {
+		if s.isEmpty {
+			st.Busy = st.Busy || d.isOfferedLocked(name, s)
+			continue
+		}
+		b := admin.HandoffBacklog{Name: string(name), Sink: s.sink.Name, SinkType: s.sink.Type}
+		hasSink := slices.Contains(sinks, s.sink)
+		b.State = d.stateLocked(name, s, hasSink)
+		switch b.State {
+		case admin.BacklogAdopted:
+			st.AdoptedBacklogs++
+		case admin.BacklogHeld:
+			mayBeAbandoned := hasSink && !s.isRenewed
+			st.Busy = st.Busy || mayBeAbandoned
+		default:
+			b.UnclaimedSeconds = time.Since(s.freeSince).Seconds()
+			st.UnclaimedBacklogs++
+			st.UnclaimedAgeSeconds = max(st.UnclaimedAgeSeconds, b.UnclaimedSeconds)
+			st.Busy = st.Busy || hasSink && d.isOfferedLocked(name, s)
+		}
+		if b.State == admin.BacklogNoSink {
+			st.BacklogsWithoutSink++
+		}
+		st.RefusedObjects += s.refused.count
+		if s.refused.count > 0 && name > lastRefused {
+			lastRefused = name
+			st.LastRefusal = s.refused.last
+		}
+		st.Backlogs = append(st.Backlogs, b)
+	}
+	st.OtherBacklogs = len(st.Backlogs)
+	slices.SortFunc(st.Backlogs, compareBacklogs)
+	st.Backlogs = st.Backlogs[:min(len(st.Backlogs), admin.MaxHandoffBacklogs)]
+}
+
+func (d *directory) stateLocked(name backlogName, s *sighting, hasSink bool) string {
+	switch {
+	case d.roles[name] == adopts:
+		return admin.BacklogAdopted
+	case s.freeSince.IsZero():
+		return admin.BacklogHeld
+	case !hasSink:
+		return admin.BacklogNoSink
+	case s.refused.count > 0:
+		return admin.BacklogRefused
+	}
+	return admin.BacklogUnclaimed
+}
+
+// compareBacklogs puts those first that need an operator.
+func compareBacklogs(a, b admin.HandoffBacklog) int {
+	states := []string{
+		admin.BacklogRefused, admin.BacklogNoSink, admin.BacklogUnclaimed, admin.BacklogAdopted, admin.BacklogHeld,
+	}
+	byState := cmp.Compare(slices.Index(states, a.State), slices.Index(states, b.State))
+	return cmp.Or(byState, cmp.Compare(a.Name, b.Name))
+}
