@@ -99,3 +99,22 @@ func TestAdviceOnTheHandoff(t *testing.T) {
 		})
 	}
 }
+
+// It takes as long as a lease.
+func TestAnAdoptionFromAnExpiredLeaseIsShownAndCounted(t *testing.T) {
+	t.Parallel()
+	s := handoffSite{t: t, server: s3test.Start(t), bucket: "expired", app: newApplication(t)}
+	s.server.MakeBucket(s.bucket)
+	killed := s.pod("api")
+	weirtest.PushText(t, killed.dir+"/weir-data", "fails")
+	killed.until("the copy", func(st admin.Status) bool { return st.Handoff.CopiedRecords == 1 })
+	killed.Kill()
+	s.app.repair()
+
+	d := s.pod("api")
+	d.awaitAdvice("handoff_lease_expired", admin.Warn, "may be lost")
+	if n := weirtest.SeriesOf(t, weirtest.PageOf(d.Process))["weir_handoff_expired_adoptions_total"]; n != 1 {
+		t.Errorf("the metrics count %v adoptions from an expired lease, want 1", n)
+	}
+	s.app.await(d, "fails")
+}

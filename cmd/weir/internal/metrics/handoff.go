@@ -27,7 +27,7 @@ func collectHandoff(h *admin.Handoff, gauge func(string, float64, ...string), co
 	gauge("weir_handoff_copied_records", float64(h.CopiedRecords))
 	gauge("weir_handoff_uncopied_records", float64(h.UncopiedRecords))
 	gauge("weir_handoff_uncopied_age_seconds", h.UncopiedAgeSeconds)
-	gauge("weir_handoff_backlogs", float64(h.OtherBacklogs-h.AdoptedBacklogs-h.UnclaimedBacklogs), "held")
+	gauge("weir_handoff_backlogs", float64(h.HeldBacklogs()), "held")
 	gauge("weir_handoff_backlogs", float64(h.AdoptedBacklogs), "adopted")
 	gauge("weir_handoff_backlogs", float64(h.UnclaimedBacklogs), "unclaimed")
 	gauge("weir_handoff_unclaimed_age_seconds", h.UnclaimedAgeSeconds)
