@@ -50,6 +50,7 @@ nav:
   - Guides:
       - docs/guides/web-application.md
       - docs/guides/events-to-http.md
+      - docs/guides/outbox.md
       - docs/guides/signed-webhooks.md
       - docs/guides/receive-webhooks.md
       - docs/guides/events-to-postgres.md

@@ -58,27 +58,21 @@ func (a *application) start(t *testing.T, socket string, count int) {
 	a.running = launchtest.Start(t, cmd).Process
 }
 
-func applications(t *testing.T, db *pgtest.Server) []*application {
-	outbox := launchtest.Build(t, "clients/go/internal/outbox")
-	db.Exec(outboxTable)
-	inserted := 0
-	all := []*application{
-		{name: "push", command: func(count int) *exec.Cmd {
-			var lines strings.Builder
-			for n := range count {
-				fmt.Fprintln(&lines, "push", n+1)
-			}
-			cmd := exec.Command(weirtest.Binary(t), "push", "--name", "push", "--batch", "20", "--wait", "1m")
-			cmd.Stdin = strings.NewReader(lines.String())
-			return cmd
-		}},
-		{name: "outbox", command: func(count int) *exec.Cmd {
-			db.Exec(fmt.Sprintf("INSERT INTO outbox (payload) SELECT ('outbox ' || n)::bytea "+
-				"FROM generate_series(%d, %d) n", inserted+1, count))
-			inserted = count
-			return exec.Command(outbox, db.URL("weir")+"?password="+pgtest.Password)
-		}},
-	}
+// pusher runs weir push under a name, with that many records in each push.
+func pusher(t *testing.T, name, batch string) *application {
+	return &application{name: name, command: func(count int) *exec.Cmd {
+		var lines strings.Builder
+		for n := range count {
+			fmt.Fprintln(&lines, name, n+1)
+		}
+		cmd := exec.Command(weirtest.Binary(t), "push", "--name", name, "--batch", batch, "--wait", "1m")
+		cmd.Stdin = strings.NewReader(lines.String())
+		return cmd
+	}}
+}
+
+func applications(t *testing.T) []*application {
+	all := []*application{pusher(t, "push", "20"), pusher(t, "bulk", "500")}
 	for program := range strings.SplitSeq(*oncePrograms, ";") {
 		if name, command, ok := strings.Cut(strings.TrimSpace(program), "="); ok {
 			words := strings.Fields(command)
@@ -178,7 +172,7 @@ url = %q
 	w.Start()
 
 	// The producer without a name lives through everything.
-	apps := applications(t, db)
+	apps := applications(t)
 	each := *onceEvents / (len(apps) + 1)
 	unnamed := weir.NewProducer(weir.ProducerOptions{
 		Path: w.Socket, BatchRecords: 10, Queue: each, MaxBackoff: 20 * time.Millisecond, Resend: -1,

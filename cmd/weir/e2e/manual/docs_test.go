@@ -166,6 +166,10 @@ func needs(t *testing.T, file, bin string) (env []string) {
 			install(t, receivertest.Cached(t, "flask/bin/uvicorn"), bin+"/uvicorn")
 			continue
 		}
+		if program == "django-admin" {
+			install(t, receivertest.Cached(t, "flask/bin/django-admin"), bin+"/django-admin")
+			continue
+		}
 		if program == webFrameworks { // it depends on the variant, so runDocuments provides it
 			continue
 		}
