@@ -57,6 +57,7 @@ nav:
       - docs/guides/otlp-outage.md
       - docs/guides/container-logs.md
       - docs/guides/fleet.md
+      - docs/guides/ephemeral-disks.md
       - docs/guides/clients.md
       - docs/guides/delivery.md
       - docs/guides/order.md

@@ -5,8 +5,15 @@ metadata:
   name: weir-sidecar
 data:
   weir.toml: |
-    # With shutdown_timeout and the application's own time, less than terminationGracePeriodSeconds.
-    deliver_before_exit = "60s"
+    # weir gets SIGTERM after the application has exited. It then delivers for up to deliver_before_exit, and copies
+    # the rest to the bucket within shutdown_timeout. That leaves the application 60 s of the pod's grace period.
+    deliver_before_exit = "10s"
+    shutdown_timeout = "30s"
+
+    [handoff]
+    # Other pods deliver the backlog that this one leaves. The pod's role must be able to use the prefix. Without this
+    # section, the backlog is lost with the pod. See docs/guides/ephemeral-disks.md.
+    url = "s3://example-backlogs/app?region=eu-central-1"
 
     [socket]
     # Any user can push, but only from a container that mounts the socket's volume.

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
 	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 )
 
 // pod does for a manifest what the kubelet and a container runtime do. Every container runs from weir's image, as
@@ -30,6 +31,7 @@ type pod struct {
 	manifest example
 	admin    string
 	volumes  map[string]string // directories by name
+	env      []string          // for every container
 	weir     *launchtest.Process
 
 	status   atomic.Int64 // of the endpoint's responses
@@ -130,7 +132,7 @@ func (p *pod) command(c container, env []string, argv ...string) *exec.Cmd {
 	for _, v := range c.Env {
 		cmd.Env = append(cmd.Env, v.Name+"="+v.Value)
 	}
-	cmd.Env = append(append(cmd.Env, env...), "PATH=/usr/sbin:/usr/bin:/sbin:/bin")
+	cmd.Env = slices.Concat(cmd.Env, p.env, env, []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"})
 	return cmd
 }
 
@@ -187,6 +189,7 @@ func TestPodsFromTheImage(t *testing.T) {
 	t.Run("scale down", func(t *testing.T) { testScaleDown(t, img) })
 	t.Run("scale down in an outage", func(t *testing.T) { testScaleDownInAnOutage(t, img) })
 	t.Run("sidecar", func(t *testing.T) { testSidecar(t, img) })
+	t.Run("sidecar replaced in an outage", func(t *testing.T) { testReplacedSidecar(t, img) })
 	t.Run("job", func(t *testing.T) { testJob(t, img) })
 }
 
@@ -212,9 +215,42 @@ func testStatefulSet(t *testing.T, img *image) {
 	p.wantBalance(100)
 }
 
+// newSidecar returns the sidecar's pod, with its hand-off on a server of the test.
+func newSidecar(t *testing.T, img *image) *pod {
+	server := s3test.Start(t)
+	server.MakeBucket("backlogs")
+	bucket := server.URL() + "/backlogs/app?region=" + s3test.Region
+	p := newPod(t, img, "sidecar.yaml", "s3://example-backlogs/app?region=eu-central-1", bucket)
+	if !strings.Contains(p.manifest.Data["weir.toml"], bucket) {
+		t.Fatal("the manifest has another bucket than the test replaces")
+	}
+	p.env = []string{
+		"AWS_EC2_METADATA_DISABLED=true", "AWS_ACCESS_KEY_ID=" + s3test.AccessKey,
+		"AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey,
+	}
+	return p
+}
+
+func testReplacedSidecar(t *testing.T, img *image) {
+	p := newSidecar(t, img)
+	p.start("WEIR_DELIVER_BEFORE_EXIT=300ms")
+	p.failAndPush("outage", 30)
+	p.weir.Signal(syscall.SIGTERM)
+	if status := p.weir.AwaitExit(); status != 0 || !strings.Contains(p.weir.Log.String(), "records_handed_off=30") {
+		t.Fatalf("exit status %d:\n%s", status, p.weir.Log)
+	}
+
+	p.status.Store(http.StatusOK)
+	p.start()
+	if out, err := p.command(p.container("weir"), nil, "/usr/bin/weir", "drain", "wait").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	p.wantBalance(30)
+}
+
 // Each way to get the socket wrong has an error that names the way out.
 func testSidecar(t *testing.T, img *image) {
-	p := newPod(t, img, "sidecar.yaml")
+	p := newSidecar(t, img)
 	app := p.container("app")
 	app.Mounts = p.container("weir").Mounts
 	for _, c := range []struct {
@@ -245,7 +281,7 @@ func testSidecar(t *testing.T, img *image) {
 	p.start()
 	p.push("event", 20)
 	p.weir.Signal(syscall.SIGTERM)
-	p.wantExit(0, "records_remaining=0 dead_letters=0")
+	p.wantExit(0, "records_remaining=0 dead_letters=0 records_handed_off=0")
 	p.wantBalance(20)
 }
 
