@@ -60,7 +60,9 @@ func (h *Heads[T]) valueLocked(head string) T {
 	if ok {
 		return value
 	}
-	if r, err := Decode(appendBodyLength([]byte(head), 0)); err == nil {
+	if r := readUsualHead(head); r != nil {
+		value = h.Value(r)
+	} else if r, err := Decode(appendBodyLength([]byte(head), 0)); err == nil {
 		value = h.Value(r)
 	}
 	if h.known == nil || h.bytes > maxHeadsBytes {

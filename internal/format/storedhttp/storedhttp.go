@@ -4,7 +4,6 @@ package storedhttp
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
@@ -45,16 +44,11 @@ const (
 	prefix = tag + "\x85" + "\x6b" + form
 )
 
-var (
-	// The options are constant and valid, so there is no error.
-	encoding, _ = cbor.EncOptions{
-		Sort: cbor.SortCoreDeterministic, NilContainers: cbor.NilContainerAsEmpty,
-	}.UserBufferEncMode()
-	decoding, _ = cbor.DecOptions{
-		DupMapKey: cbor.DupMapKeyEnforcedAPF, IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden,
-		MaxNestedLevels: 4, MaxArrayElements: maxFields, MaxMapPairs: maxFields,
-	}.DecMode()
-)
+// The options are constant and valid, so there is no error.
+var decoding, _ = cbor.DecOptions{
+	DupMapKey: cbor.DupMapKeyEnforcedAPF, IndefLength: cbor.IndefLengthForbidden, TagsMd: cbor.TagsForbidden,
+	MaxNestedLevels: 4, MaxArrayElements: maxFields, MaxMapPairs: maxFields,
+}.DecMode()
 
 // Request is an HTTP request.
 type Request struct {
@@ -75,12 +69,12 @@ func Is(record []byte) bool { return formOf(record) != "" }
 // formOf returns the format that a stored request names, or "" if record is not one. In every
 // version, the name is a short text at the start of a short array.
 func formOf(record []byte) string {
-	const array, text, short = 0x80, 0x60, 24 // CBOR heads, which include a length below short
+	const short = 24 // the first byte of an item includes a length below this
 	b, ok := bytes.CutPrefix(record, []byte(tag))
-	if !ok || len(b) < 2 || b[0]-array >= short || b[1]-text >= short {
+	if !ok || len(b) < 2 || b[0]-array >= short || b[1]-textString >= short {
 		return ""
 	}
-	name := b[2:min(len(b), 2+int(b[1]-text))]
+	name := b[2:min(len(b), 2+int(b[1]-textString))]
 	if !bytes.HasPrefix(name, []byte(family)) {
 		return ""
 	}
@@ -93,29 +87,9 @@ func Encode(r *Request) ([]byte, error) {
 	if err := r.check(); err != nil {
 		return nil, err
 	}
-	bodiless := *r
-	bodiless.Body = nil
-	out := bytes.NewBuffer(make([]byte, 0, r.headBytes()+64))
-	out.WriteString(tag)
-	if err := encoding.MarshalToBuffer(&bodiless, out); err != nil {
-		return nil, fmt.Errorf("stored request: %w", err)
-	}
-	head := appendBodyLength(out.Bytes()[:out.Len()-1], len(r.Body))
+	head := appendHead(make([]byte, 0, r.headBytes()+64), r)
+	head = appendBodyLength(head, len(r.Body))
 	return bytes.Join([][]byte{head, r.Body}, nil), nil // Join does not clear the memory first
-}
-
-// appendBodyLength appends what precedes a byte string of n bytes (RFC 8949, section 3).
-func appendBodyLength(b []byte, n int) []byte {
-	const byteString = 0x40
-	switch {
-	case n < 24:
-		return append(b, byteString+byte(n))
-	case n < 1<<8:
-		return append(b, byteString+24, byte(n))
-	case n < 1<<16:
-		return binary.BigEndian.AppendUint16(append(b, byteString+25), uint16(n))
-	}
-	return binary.BigEndian.AppendUint32(append(b, byteString+26), uint32(n))
 }
 
 // Decode decodes a record produced by Encode. The result shares no memory with the record.
@@ -170,6 +144,9 @@ func (r *Request) check() error {
 
 // checkTarget rejects a target that could escape the path of the sink's URL.
 func checkTarget(target string) error {
+	if target == "/" { // each row of an outbox has it
+		return nil
+	}
 	u, err := url.ParseRequestURI(target)
 	if err != nil || !strings.HasPrefix(target, "/") || !utf8.ValidString(target) {
 		return errors.New("the target is not a path with a query")
@@ -186,17 +163,26 @@ func checkTarget(target string) error {
 func ValidValue(v string) bool { return !badValue(v) }
 
 func badValue(v string) bool {
-	return !utf8.ValidString(v) || strings.ContainsFunc(v, func(c rune) bool {
-		return c < ' ' && c != '\t' ||
-			c == 0x7f
-	})
+	for _, c := range []byte(v) {
+		if c < ' ' && c != '\t' || c == 0x7f {
+			return true
+		}
+	}
+	return !utf8.ValidString(v)
 }
 
 // ValidName reports whether s is a token (RFC 9110, section 5.6.2).
 func ValidName(s string) bool {
-	return s != "" && !strings.ContainsFunc(s, func(c rune) bool {
-		return c <= ' ' || c >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, c)
-	})
+	for _, c := range []byte(s) {
+		switch c {
+		case '"', '(', ')', ',', '/', ':', ';', '<', '=', '>', '?', '@', '[', '\\', ']', '{', '}':
+			return false
+		}
+		if c <= ' ' || c >= 0x7f {
+			return false
+		}
+	}
+	return s != ""
 }
 
 // Storable reports whether requests with this method are stored. Only methods that write are.
