@@ -90,6 +90,7 @@ func (s *Sink) decode(ctx context.Context, r *record.Record) (otlp.Signal, []byt
 	if err := opening.OpenRequest(r); err != nil {
 		return otlp.Signal{}, nil, err
 	}
+	opening.OpenRow(r)
 	if signal, ok := otlp.SignalOfRequest(r.Request); ok {
 		message, err := signal.Message(r.Request.Header, r.Payload, opening.ReserveIn(ctx))
 		return signal, message, err

@@ -3,7 +3,6 @@
 package opening
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -232,20 +231,6 @@ func isRequest(r *record.Record) bool {
 
 func headOf(r *storedhttp.Request) *record.Request {
 	return &record.Request{Method: r.Method, Target: r.Target, Header: r.Header}
-}
-
-// checkSendable returns the reason that a restored record gives for having no body; see storedhttp.Unsendable.
-func checkSendable(r *record.Record) error {
-	const emptyBody = "\x40" // in CBOR
-	mayBeRow := r.Origin.NoPosition && r.Origin.Kind == record.KindRequest
-	if !mayBeRow || !bytes.HasSuffix(r.Payload, []byte(emptyBody)) {
-		return nil
-	}
-	stored, err := storedhttp.Decode(r.Payload)
-	if err != nil || len(stored.Body) > 0 || stored.Header.Get(storedhttp.Unsendable) == "" {
-		return nil
-	}
-	return errors.New(stored.Header.Get(storedhttp.Unsendable))
 }
 
 var errNoBody = errors.New("the record is a request without a body, which only a sink that replays requests takes")
