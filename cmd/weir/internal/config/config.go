@@ -185,7 +185,7 @@ func (c *Config) Declare(s *setting.Set) {
 		"0: use GOGC, or 100 if it is not set. -1: collect only at memory_limit.").Between(-1, 1<<20)
 	runtime.Size("memory_limit", &c.Runtime.MemoryLimit, 256<<20,
 		"Soft memory limit for the garbage collector. 0: use GOMEMLIMIT, or no limit if it is not set. In a hub, "+
-			"the default is 208 MiB.")
+			"the default is 208 MiB, and otherwise 160 MiB with an outbox.")
 }
 
 func (w *WAB) declare(s *setting.Section) {
@@ -338,8 +338,13 @@ func (c *Config) Check(l *setting.Loader) {
 	}
 	sources := c.checkSources(l)
 	isHub := slices.ContainsFunc(c.AllSources(), func(s Source) bool { return s.Type == intake.Weida })
-	if isHub && l.Origin("runtime.memory_limit") == "" {
+	hasOutbox := slices.ContainsFunc(c.AllSources(), func(s Source) bool { return s.Type == intake.Outbox })
+	switch {
+	case l.Origin("runtime.memory_limit") != "":
+	case isHub:
 		c.Runtime.MemoryLimit = hubMemoryLimit
+	case hasOutbox:
+		c.Runtime.MemoryLimit = outboxMemoryLimit
 	}
 	c.lingerGiven = l.Origin("drain.linger") != ""
 	c.sinkTimeoutGiven = l.Origin("drain.sink_timeout") != ""

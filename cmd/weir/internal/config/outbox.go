@@ -8,6 +8,9 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 )
 
+// outboxMemoryLimit leaves room for the program's code within 200 MiB, while an outage holds max_rows.
+const outboxMemoryLimit = 160 << 20
+
 // outbox returns the options of an outbox source, or nil for another type.
 func (s *Source) outbox() *outboxsource.Options {
 	o, _ := s.Options().(*outboxsource.Options)

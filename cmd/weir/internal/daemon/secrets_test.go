@@ -79,6 +79,7 @@ var urlsInFiles = map[string]string{
 	"sink.kafka":      "kafka://u:SECRET@ADDRESS/t",
 	"sink.nats":       "tls://u:SECRET@ADDRESS",
 	"sink.postgres":   "postgres://u:SECRET@ADDRESS/d?sslmode=verify-full",
+	"source.outbox":   "postgres://u:SECRET@ADDRESS/d?sslmode=verify-full",
 	"sink.mysql":      "mysql://u:SECRET@ADDRESS/d",
 	"sink.clickhouse": "clickhouse://u:SECRET@ADDRESS/d",
 }
@@ -96,6 +97,7 @@ func rotations() []rotation {
 		https    = certs + "url='https://ADDRESS';"
 		urlFile  = certs + "url_file='DIR/url';"
 		nats     = certs + "url='tls://ADDRESS';subject='s';"
+		outbox   = "done='delete';"
 		kafka    = certs + "brokers='ADDRESS';topic='t';"
 		s3       = "endpoint='https://ADDRESS';bucket='bucket';region='eu-west-1';access_key='K';ca_file='DIR/ca';"
 	)
@@ -133,6 +135,8 @@ func rotations() []rotation {
 		{"sink.kafka", urlFile + "sasl='plain'", greetKafka, text},
 		{"sink.nats", urlFile + "subject='s'", greetNATS, text},
 		{"sink.postgres", urlFile, greetPostgres, text},
+		{"source.outbox", outbox + certs + password + "url='postgres://u@ADDRESS/d'", greetPostgres, text},
+		{"source.outbox", outbox + urlFile, greetPostgres, text},
 		{"sink.mysql", urlFile, greetMySQL, text},
 		{"sink.clickhouse", urlFile, greetTLS, text},
 	}
@@ -213,13 +217,38 @@ func (r rotation) testSink(t *testing.T, dir string, old, fresh *secrets) {
 		secrettest.Mount(t, dir, files)
 	}
 	mount(old)
-	cfg := r.load(t, map[string]string{"sink.type": strings.TrimPrefix(r.section, "sink.")},
-		strings.NewReplacer("ADDRESS", address, "TOKENS", server(plain)))
+	addresses := strings.NewReplacer("ADDRESS", address, "TOKENS", server(plain))
+	open := r.openSink
+	if r.section == "source.outbox" {
+		open = r.openOutbox
+	}
+	attempt := open(t, addresses)
+	backoff := time.NewTicker(10 * time.Millisecond) // a sink makes one attempt, and leaves retries to the drain
+	defer backoff.Stop()
+	for _, s := range []*secrets{old, fresh} {
+		mount(s)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		current.Store(&phase{s, cancel})
+		reason := ""
+		for ctx.Err() == nil {
+			reason = attempt(ctx)
+			<-backoff.C
+		}
+		cancel()
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			t.Fatalf("no login with %s: %s", s.text, reason)
+		}
+	}
+}
+
+// openSink returns a function that tries to deliver, and returns why it has failed.
+func (r rotation) openSink(t *testing.T, addresses *strings.Replacer) func(context.Context) string {
+	cfg := r.load(t, map[string]string{"sink.type": strings.TrimPrefix(r.section, "sink.")}, addresses)
 	sink, err := cfg.Sink.Open()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer sink.Close()
+	t.Cleanup(func() { sink.Close() })
 	batch := sinktest.BatchOf("{}")
 	if r.section == "sink.otlp" {
 		batch.Records[0].Payload, err = storedhttp.Encode(&storedhttp.Request{
@@ -230,22 +259,26 @@ func (r rotation) testSink(t *testing.T, dir string, old, fresh *secrets) {
 			t.Fatal(err)
 		}
 	}
-	backoff := time.NewTicker(10 * time.Millisecond) // a sink makes one attempt, and leaves retries to the drain
-	defer backoff.Stop()
-	for _, s := range []*secrets{old, fresh} {
-		mount(s)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		current.Store(&phase{s, cancel})
-		reason := ""
-		for ctx.Err() == nil {
-			reason = sink.Deliver(ctx, batch)[0].Reason
-			<-backoff.C
-		}
-		cancel()
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			t.Fatalf("no login with %s: %s", s.text, reason)
-		}
+	return func(ctx context.Context) string { return sink.Deliver(ctx, batch)[0].Reason }
+}
+
+// openOutbox is like openSink for a daemon, which tries to log in by itself.
+func (r rotation) openOutbox(t *testing.T, addresses *strings.Replacer) func(context.Context) string {
+	cfg := r.load(t, map[string]string{
+		"wab.dir": filepath.Join(t.TempDir(), "d"), "wab.segment_bytes": "1MiB", "admin.listen": "", "sink.type": "discard",
+	}, addresses)
+	d, err := New(Options{Config: cfg, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
 	}
+	ended := make(chan error, 1)
+	go func() { ended <- d.Run(t.Context()) }()
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+	return func(context.Context) string { return d.Status(true).Sources[1].Outbox.Problem }
 }
 
 // testListener checks that a running daemon takes the secrets that are in its files, and no others.

@@ -269,6 +269,7 @@ func stallCases() map[string]stallCase {
 	for _, source := range append([]intake.Type{{Name: intake.Socket}}, intake.Types...) {
 		all[source.Name] = stallCase{stages.Source, source.Name, "source_stalled", at("append", source.Name)}
 	}
+	delete(all, intake.Outbox) // it needs a server: see TestAnOutboxIsNamedWhileItStandsStill
 	return all
 }
 

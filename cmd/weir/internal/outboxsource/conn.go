@@ -28,11 +28,12 @@ const (
 const (
 	insufficientPrivilege = "42501"
 	lockNotAvailable      = "55P03"
+	adminShutdown         = "57P01"
 )
 
 var (
 	errNoAnswer = fmt.Errorf("the server has not answered for %v", queryTimeout)
-	errClosed   = errors.New("the connection is closed")
+	errLost     = errors.New("the connection is lost")
 )
 
 // TryLogin reads the password and the TLS files, as a connection would. It contacts no server.
@@ -100,7 +101,7 @@ func (db *database) close() {
 // has selected or changed.
 func (db *database) each(ctx context.Context, sql string, visit func(values [][]byte) error) (int, error) {
 	if !db.isOpen() {
-		return 0, errClosed
+		return 0, errLost
 	}
 	db.queries.Add(1)
 	ctx, cancel := context.WithTimeoutCause(ctx, queryTimeout, errNoAnswer)
@@ -121,6 +122,10 @@ func (db *database) each(ctx context.Context, sql string, visit func(values [][]
 		tag, _ = rows.Close() // results.Close returns the same error
 	}
 	if err := results.Close(); err != nil {
+		_, isServers := errors.AsType[*pgconn.PgError](err)
+		if !isServers && db.conn.IsClosed() {
+			err = fmt.Errorf("%w: %w", errLost, err)
+		}
 		return 0, cmp.Or(context.Cause(ctx), err)
 	}
 	return int(tag.RowsAffected()), nil

@@ -89,8 +89,8 @@ func (o *Options) Load(l *setting.Loader) {
 func (o *Options) Check() error {
 	set := *o
 	f := setting.Complete(section, &set)
-	f.If(!built, "url", "cannot be used, because this build of weir leaves out PostgreSQL (build tag nopostgres): use "+
-		"the full build")
+	f.If(!built, "url", "cannot be used, because PostgreSQL was left out of this build of weir (build tag "+
+		"nopostgres): use the full build")
 	checkURL(f, set.URL)
 	set.login().Password.Check(f, "password")
 	set.login().TLS.Check(f)

@@ -18,7 +18,7 @@ const (
 	// appendBytes is the size after which the copies of a fetch are stored in parts, so that a small WAL takes them.
 	appendBytes = 256 << 10
 	// fullPollInterval is how often a relay without room looks whether someone has deleted or corrected its rows.
-	fullPollInterval = 5 * time.Second
+	fullPollInterval = 10 * time.Second
 	// pollShare makes the pause after a slow poll that many times as long as the poll.
 	pollShare = 4
 )
@@ -57,7 +57,7 @@ func (r *relay) canReadOn() bool {
 	if !r.hasUnread {
 		return false
 	}
-	worthwhile := max(min(windowRows, r.o.MaxRows)/2, 1)
+	worthwhile := max(min(maxFetchRows, r.o.MaxRows/2), 1)
 	canFinish := len(r.window.finishing) >= worthwhile && r.finishAt.IsZero()
 	return canFinish || r.room() >= worthwhile
 }

@@ -110,8 +110,7 @@ func (s *Source) Run(ctx context.Context) error {
 			continue
 		}
 		r.inspectAt = time.Time{}
-		isRoutine := (errors.Is(err, errChanged) || errors.Is(err, errTermEnded)) && failures < 3
-		if !isRoutine && ctx.Err() == nil {
+		if !isRoutine(err, failures) && ctx.Err() == nil {
 			s.publish(err)
 		}
 		backoff := min(minBackoff<<min(failures, 10), maxBackoff, r.o.Lease/4)
@@ -120,6 +119,14 @@ func (s *Source) Run(ctx context.Context) error {
 	}
 	r.handOver(queries, stopTimeout()*3/4)
 	return nil
+}
+
+// isRoutine reports whether the next step will probably succeed, so that err should not turn the status red. failures
+// counts the steps that have failed just before.
+func isRoutine(err error, failures int) bool {
+	beginsAgain := errors.Is(err, errChanged) || errors.Is(err, errTermEnded)
+	wasDisconnected := errors.Is(err, errLost) || hasCode(err, adminShutdown)
+	return beginsAgain && failures < 3 || wasDisconnected && failures == 0
 }
 
 func (s *Source) step(ctx, queries context.Context) error {
@@ -151,6 +158,10 @@ func (s *Source) await(ctx, queries context.Context, until time.Time, failure er
 			r.collect()
 		case q := <-s.questions:
 			q.answer <- r.answer(queries, q.mark, failure)
+			if q.mark == nil && failure == nil { // a wait has begun, and need not last until the next poll
+				r.pollAt = time.Time{}
+				return
+			}
 		}
 	}
 }

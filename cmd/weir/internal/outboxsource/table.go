@@ -193,7 +193,7 @@ func checkRights(o *Options, c *catalog, done *column) *problem {
 // chooseFields makes a header of each column whose name allows that.
 func (t *table) chooseFields(r *relation) {
 	// weir itself acts on these headers.
-	taken := []string{"Content-Encoding", storedhttp.VerifiedID, storedhttp.Unsendable}
+	taken := []string{"Content-Encoding", storedhttp.VerifiedID, storedhttp.Listed, storedhttp.Unsendable}
 	var omitted []string
 	for i := range r.Columns {
 		c := &r.Columns[i]

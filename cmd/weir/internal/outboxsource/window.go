@@ -8,7 +8,7 @@ import (
 
 const (
 	// windowRows is how many rows are on their way while the sinks keep confirming.
-	windowRows = 2000
+	windowRows = 4000
 	// widenAfter is how long a full window may go without a confirmation.
 	widenAfter = time.Second
 	// maxHeldBytes limits the copies of the unconfirmed rows. The last fetch may exceed it.

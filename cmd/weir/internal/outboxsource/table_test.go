@@ -1,0 +1,86 @@
+package outboxsource
+
+import (
+	"strings"
+	"testing"
+)
+
+func usualOptions() *Options {
+	return &Options{Table: "outbox", Body: "payload", Done: Delete, LeaseTable: "weir_leases"}
+}
+
+// usualCatalog has the tables of the manual.
+func usualCatalog() *catalog {
+	allowed := func(name string, columns ...column) *relation {
+		return &relation{
+			Name: name, Columns: columns, IsTable: true, MaySelect: true, MayInsert: true, MayUpdate: true, MayDelete: true,
+		}
+	}
+	whole := []string{""}
+	return &catalog{
+		Role: "weir",
+		Outbox: allowed("public.outbox", column{Name: "id", Base: "bigint", IsKey: true, Indexes: whole},
+			column{Name: "aggregate", Base: "text"}, column{Name: "type", Base: "text", Type: "text"},
+			column{Name: "payload", Base: "jsonb"}, column{Name: "created_at", Base: "timestamp with time zone"}),
+		Leases: allowed("public.weir_leases", column{Name: "name", Indexes: whole}, column{Name: "holder"},
+			column{Name: "until"}),
+	}
+}
+
+func usualTable(t *testing.T) *table {
+	tb, p := newTable(usualOptions(), usualCatalog())
+	if p != nil {
+		t.Fatal(p)
+	}
+	return tb
+}
+
+// cmd/weir/e2e/outbox runs the remedies on a server.
+func TestEachProblemAndWarningIsNamed(t *testing.T) {
+	for want, change := range map[string]func(*Options, *catalog){
+		"is a view":            func(_ *Options, c *catalog) { c.Outbox.IsTable = false },
+		"has several columns":  func(_ *Options, c *catalog) { c.Outbox.column("created_at").IsKey = true },
+		"so it gives no order": func(_ *Options, c *catalog) { c.Outbox.column("id").Base = "uuid" },
+		"lacks the key name":   func(_ *Options, c *catalog) { c.Leases.column("name").Indexes = nil },
+		"has the type text":    func(o *Options, _ *catalog) { o.Done = "type" },
+		"DROP NOT NULL": func(o *Options, c *catalog) {
+			o.Done = "created_at"
+			c.Outbox.column(o.Done).NotNull = true
+		},
+		`GRANT SELECT, UPDATE (created_at) ON "order"."Events" TO "user";`: func(o *Options, c *catalog) {
+			o.Table = "order.Events"
+			o.Done = "created_at"
+			c.Role = "user"
+		},
+		"CREATE POLICY weir ON weir_leases":    func(_ *Options, c *catalog) { c.Leases.HidesRows = true },
+		"order_by is the timestamp created_at": func(o *Options, _ *catalog) { o.OrderBy = "created_at" },
+		"CREATE INDEX ON outbox (type);":       func(o *Options, _ *catalog) { o.OrderBy = "type" },
+		`{header.COLUMN}: "host", "Type", "a b", "X-Weir-Unsendable".`: func(_ *Options, c *catalog) {
+			for _, name := range []string{"host", "Type", "a b", "X-Weir-Unsendable"} {
+				c.Outbox.Columns = append(c.Outbox.Columns, column{Name: name})
+			}
+		},
+	} {
+		o, c := usualOptions(), usualCatalog()
+		change(o, c)
+		var got string
+		if tb, p := newTable(o, c); p != nil {
+			got = p.Error()
+		} else {
+			got = strings.Join(tb.warnings, " ") + tb.missingIndex
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing from %q", want, got)
+		}
+	}
+	if tb := usualTable(t); tb.warnings != nil || tb.missingIndex != "" {
+		t.Errorf("the table of the manual: %q, %q", tb.warnings, tb.missingIndex)
+	}
+}
+
+func TestTextStaysTextInSQL(t *testing.T) {
+	got := arrayOf([]string{`a'b`, `"\`, "NULL", null}, "text", func(s string) string { return s })
+	if want := `E'{"a''b","\\"\\\\","NULL",NULL}'::text[]`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
