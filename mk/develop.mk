@@ -11,13 +11,16 @@ go-files = $(shell $(GO) list -tags $(1) -f '$(foreach kind,Go TestGo XTestGo,{{
 SECOND_PASS = $(patsubst %/,%,$(sort $(dir $(filter-out $(call go-files,$(TEST_TAGS)),$(call go-files,$(NO_SINKS))))))
 
 ##@ Demonstrations
-.PHONY: demo demo-fleet
+.PHONY: demo demo-fleet demo-outbox
 
 demo: build ### push 20,000 records through two SIGKILLs and an outage, and check that none is lost
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir
 
 demo-fleet: build ## send records from three edges to a hub, directly and through a broker, and kill each program
 	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir -fleet $(BIN)/weida
+
+demo-outbox: build ## relay an outbox in a temporary PostgreSQL through kills and lost disks, and check each event
+	$(GO) run ./cmd/weir/internal/demo -weir $(BIN)/weir -outbox
 
 ##@ Generated files
 .PHONY: docs site pictures snapshots

@@ -58,6 +58,15 @@ func (n *Node) configure(dir, settings string) error {
 	return os.WriteFile(n.config, []byte("[admin]\nlisten = ''\n"+settings), 0o600)
 }
 
+// SetGeneral adds a key that belongs to no section to the configuration. value is in TOML.
+func (n *Node) SetGeneral(key, value string) error {
+	text, err := os.ReadFile(n.config)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(n.config, fmt.Appendf(nil, "%s = %s\n%s", key, value, text), 0o600)
+}
+
 // Command returns a command of the node's program, with its configuration.
 func (n *Node) Command(args ...string) *exec.Cmd {
 	return exec.Command(n.Program, slices.Concat(args, []string{"--config", n.config})...)

@@ -143,6 +143,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newAgents(),
 		newTrouble(out),
 		newQuota(out), newOrder(out),
+		newOutbox(out),
 		newAgentsFloor(),
 		newSyscalls(out),
 		newWeida(out),
