@@ -37,6 +37,8 @@ var omittedSettings = []omission{
 		"sink.kafka.*", "sink.nats.*", "sink.postgres.*", "sink.mysql.*", "sink.clickhouse.*",
 		"sink.s3.*", "sink.otlp.*"),
 	omit("a history has no bucket", "handoff.*"),
+	omit("a history has no database; cmd/weir/e2e/outbox has the ledger, and TestEngineHistories draws its copies",
+		"source.outbox.*"),
 	omit("a file cannot be slow for a key or reject a record", "sink.file.*"),
 	omit("only the edge of a history has this sink; cmd/weir/e2e/fleet disturbs its links", "sink.weida.*"),
 	omit("its records are no lines with an order key, and it stores them as the HTTP source does", "source.otlp.*"),

@@ -62,6 +62,10 @@ func startCases() []startCase {
 		{name: "defaults"},
 		{name: "every source", config: httpOnPort + "source.otlp.listen = ['DIR/new/dir/otlp.sock']\n" +
 			"source.file.paths = ['DIR/junk']\n" + hubSource},
+		{
+			name: "outbox: no password file", verdict: refusedHere, mention: "password_file",
+			config: "[source.outbox]\nurl = 'postgres://weir@SERVER/app'\ndone = 'delete'\npassword_file = 'DIR/missing'",
+		},
 
 		{name: "data: is repaired", script: "mkdir -m 777 data; mkdir -m 777 data/deadletter"},
 		{name: "data: is a link", script: "mkdir -m 777 real; ln -s real data"},

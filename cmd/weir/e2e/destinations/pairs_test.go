@@ -22,6 +22,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
@@ -57,6 +58,7 @@ type pairRig struct {
 	sink      pairSink
 	dir       string
 	addresses map[string]string // of the sources
+	db        *pgtest.Server    // has the outbox
 }
 
 // pairSource is a column of the table.
@@ -80,6 +82,10 @@ var pairSources = []pairSource{
 	{"metrics", "points", "otlp", "listen = ['ADDRESS']", "metrics", (*pairRig).export},
 	{"weida", "edge", "weida", "listen = ['ADDRESS']\nanybody = true", "", (*pairRig).writeContainerLine},
 }
+
+// pairColumnSources adds the outbox, which the previous release lacks.
+var pairColumnSources = append(slices.Clip(pairSources),
+	pairSource{"outbox", "rows", "outbox", "done = 'delete'", "", (*pairRig).insert})
 
 func (r *pairRig) record(e pairEvent) string {
 	if r.sink.format != nil {
@@ -130,6 +136,10 @@ func (r *pairRig) writeContainerLine(s pairSource, e pairEvent) {
 	r.write(fmt.Sprintf("%s/shop_%s_%032x/app/0.log", s.name, e.owner, e.at.Unix()), e.at.Format(time.RFC3339)+" stdout F "+line)
 }
 
+func (r *pairRig) insert(_ pairSource, e pairEvent) {
+	r.db.Exec("INSERT INTO outbox (payload) VALUES ($event$" + r.record(e) + "$event$)")
+}
+
 func (r *pairRig) write(name, line string) {
 	path := filepath.Join(r.dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -144,6 +154,9 @@ func (r *pairRig) section(s pairSource) string {
 		return ""
 	}
 	settings := strings.NewReplacer("DIR", r.dir+"/"+s.name, "ADDRESS", r.addresses[s.name]).Replace(s.settings)
+	if s.kind == "outbox" {
+		settings = pairLogin(r.db.URL("weir"), pgtest.PasswordFile(r)) + settings
+	}
 	return fmt.Sprintf("[[source]]\nname = %q\ntype = %q\n[source.%[2]s]\n%s\n", s.name, s.kind, settings)
 }
 
@@ -184,7 +197,7 @@ func pairHubURL(hub *launchtest.Weir, address string) string {
 // allowed returns the sources with which weir starts, and the sink's row of the table.
 func (r *pairRig) allowed(sink func(paths string) string) (sources []pairSource, row string) {
 	row = "| " + r.sink.title + " | " + r.sink.findsBy + " |"
-	for _, s := range pairSources {
+	for _, s := range pairColumnSources {
 		r.addresses[s.name] = testaddr.Reserve(r)
 		paths := ""
 		if s.kind == "otlp" {
@@ -272,13 +285,16 @@ func TestEveryPair(t *testing.T) {
 		t.Fatal(err)
 	}
 	table := "| sink | found by |"
-	for _, s := range pairSources {
+	for _, s := range pairColumnSources {
 		table += " " + s.title + " |"
 	}
-	table += "\n|---|---|" + strings.Repeat("---|", len(pairSources)) + "\n"
+	table += "\n|---|---|" + strings.Repeat("---|", len(pairColumnSources)) + "\n"
+	db := pgtest.Start(t, "fsync = off\n")
 	for _, sink := range pairSinks {
+		db.Exec("DROP TABLE IF EXISTS outbox, weir_leases", "CREATE TABLE outbox (id bigserial PRIMARY KEY, payload text)",
+			"CREATE TABLE weir_leases (name text PRIMARY KEY, holder text NOT NULL, until timestamptz NOT NULL)")
 		t.Run(sink.title, func(t *testing.T) {
-			r := &pairRig{T: t, sink: sink, dir: t.TempDir(), addresses: map[string]string{}}
+			r := &pairRig{T: t, sink: sink, dir: t.TempDir(), addresses: map[string]string{}, db: db}
 			row := r.run() + "\n"
 			table += row
 			if !*updatePairs && !bytes.Contains(manual, []byte(row)) {

@@ -1,0 +1,2 @@
+// Package outbox tests the outbox source against PostgreSQL, through PgBouncer in transaction mode.
+package outbox
