@@ -109,6 +109,7 @@ nav:
       - docs/reference/delivery.md
       - docs/reference/sink-changes.md
       - docs/reference/pairs.md
+      - docs/reference/outbox.md
       - docs/reference/configuration.md
       - docs/reference/commands.md
       - docs/reference/fields.md
