@@ -54,7 +54,7 @@ func (s *Sink) reportLastBacklog() {
 		reports.Go(func() {
 			select {
 			case <-earlier:
-				s.exchangeEmpty(ctx, question{link: link})
+				s.exchangeEmpty(ctx, question{link: link, isLast: true})
 			case <-ctx.Done():
 			}
 		})

@@ -116,12 +116,15 @@ type question struct {
 	// asksDelivery makes it a delivery question about the records of the edge with that hop.
 	asksDelivery bool
 	hop          string
+	// isLast says that the sink closes the link after this request.
+	isLast bool
 }
 
 // exchangeEmpty returns the answer to q, or nil if the outcome says nothing about the receiver.
 func (s *Sink) exchangeEmpty(ctx context.Context, q question) *answer {
 	header, body := s.codec.Encode(nil)
 	header.Inquiry = q.inquiry
+	header.Leaving = q.isLast
 	meta := s.metaOf(q.link, header, body)
 	if q.asksDelivery {
 		meta.Extensions = append(meta.Extensions, weida.Extension{Key: uplink.QuestionExtension, Value: q.hop})

@@ -34,10 +34,15 @@ type Header struct {
 	Inquiry int
 	// Ordered asks the receiver to refuse all records after the first that it refuses.
 	Ordered bool
+	// Leaving says that the sender closes its link on purpose, so Backlog is its last figure.
+	Leaving bool
 }
 
-// orderedFlag is the bit for Header.Ordered.
-const orderedFlag = 1
+// These are the bits for Header.Ordered and Header.Leaving.
+const (
+	orderedFlag = 1
+	leavingFlag = 2
+)
 
 // Needs returns the capability that the receiver of a request with this header must have.
 func (h Header) Needs() uint64 {
@@ -52,11 +57,18 @@ func (h Header) String() string {
 	b := binary.AppendUvarint(nil, uint64(h.Records))
 	b = binary.AppendUvarint(b, uint64(h.Bytes))
 	b = binary.AppendUvarint(b, h.Backlog)
-	if h.Inquiry > 0 || h.Ordered {
+	var flags uint64
+	if h.Ordered {
+		flags |= orderedFlag
+	}
+	if h.Leaving {
+		flags |= leavingFlag
+	}
+	if h.Inquiry > 0 || flags != 0 {
 		b = binary.AppendUvarint(b, uint64(h.Inquiry))
 	}
-	if h.Ordered {
-		b = binary.AppendUvarint(b, orderedFlag)
+	if flags != 0 {
+		b = binary.AppendUvarint(b, flags)
 	}
 	return string(b)
 }
@@ -82,6 +94,7 @@ func ParseHeader(text string) (Header, error) {
 	if n > 0 {
 		flags, _ := binary.Uvarint(c.rest[n:])
 		h.Ordered = flags&orderedFlag != 0
+		h.Leaving = flags&leavingFlag != 0
 	}
 	return h, nil
 }

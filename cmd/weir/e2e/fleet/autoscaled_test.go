@@ -75,6 +75,28 @@ func TestAHubKeepsOnlyTheDepartedEdgesThatMatter(t *testing.T) {
 	}
 }
 
+// A shop that loses its power must still trip the alert for silent edges, although it has no entry and no backlog.
+func TestAHubKeepsAnEdgeThatFallsSilent(t *testing.T) {
+	testtier.Full(t)
+	f := newTestFleet(t)
+	hub := f.certifiedHub("[]")
+	f.certify(fmt.Sprintf("%d/d/identity/identity.pem", len(f.nodes)), "shop", 100)
+	edge := f.weir(weirtest.Binary(t), launch.EdgeSettings(f.url(hub))+"keep_alive = '100ms'\nidle_timeout = '1s'\n")
+	f.run(edge, "a\n", "push")
+	launchtest.Until(t, "the record, and a backlog of 0", func() bool {
+		edges := f.status(hub).Hubs[0].Edges
+		return len(edges) == 1 && edges[0].Records == 1 && *edges[0].Backlog == 0
+	})
+	f.must(edge.Kill())
+	launchtest.Until(t, "the end of the link", func() bool {
+		connected, _ := f.status(hub).Hubs[0].Totals()
+		return connected == 0
+	})
+	if edges := f.status(hub).Hubs[0].Edges; len(edges) != 1 {
+		t.Errorf("the hub lists %+v", edges)
+	}
+}
+
 // The key of the other pods shows that the hub has had the time to notice.
 func TestAKeyThatIsSharedOnPurposeRaisesNoWarning(t *testing.T) {
 	f := newTestFleet(t)
@@ -104,10 +126,7 @@ func TestDepartingEdgesWorkAcrossReleases(t *testing.T) {
 	testtier.Full(t)
 	f := newTestFleet(t)
 	old := launchtest.BuildRelease(t, release170, "cmd/weir")
-	for _, pair := range []struct {
-		hub, edge string
-		edgesLeft int
-	}{{hub: old, edge: weirtest.Binary(t), edgesLeft: 1}, {hub: weirtest.Binary(t), edge: old}} {
+	for _, pair := range []struct{ hub, edge string }{{old, weirtest.Binary(t)}, {weirtest.Binary(t), old}} {
 		hub := f.weir(pair.hub, launch.HubSettings("127.0.0.1:0"))
 		edge := f.weir(pair.edge, launch.EdgeSettings(f.url(hub)))
 		f.run(edge, "a\n", "push")
@@ -120,7 +139,7 @@ func TestDepartingEdgesWorkAcrossReleases(t *testing.T) {
 		launchtest.Until(t, "the edge's departure", func() bool {
 			left := f.status(hub).Hubs[0]
 			connected, backlog := left.Totals()
-			return connected == 0 && backlog == 0 && len(left.Edges) == pair.edgesLeft
+			return connected == 0 && backlog == 0 && len(left.Edges) == 1
 		})
 	}
 }

@@ -82,7 +82,10 @@ func (i *Intake) hubStates() (all []admin.Hub) {
 			state.CutOffSince = since
 		}
 		for _, e := range h.Fleet() {
-			state.Edges = append(state.Edges, admin.Edge(e))
+			state.Edges = append(state.Edges, admin.Edge{
+				Name: e.Name, Connected: e.Connected, LastContact: e.LastContact, Records: e.Records, Rate: e.Rate,
+				Backlog: e.Backlog,
+			})
 		}
 		for _, r := range h.Peers().Refused(time.Now()) {
 			r.Reason = sinks.CleanReason(r.Reason)

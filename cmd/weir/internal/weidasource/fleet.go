@@ -30,6 +30,9 @@ type Edge struct {
 	Rate    float64
 	// Backlog is the number of waiting records that the edge reported last, or nil.
 	Backlog *uint64
+
+	// hasSignedOff is set if the edge's last request said that it was stopping.
+	hasSignedOff bool
 }
 
 // advance moves the last contact to now.
@@ -66,13 +69,14 @@ func (f *fleet) contactLocked(name string, now time.Time) *Edge {
 	return f.edges[name]
 }
 
-// heard records a request. backlog is that of its uplink.Header.
-func (f *fleet) heard(name string, backlog uint64, now time.Time) {
+// heard records a request.
+func (f *fleet) heard(name string, h uplink.Header, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e := f.contactLocked(name, now)
-	if backlog > 0 {
-		e.Backlog = new(backlog - 1)
+	e.hasSignedOff = h.Leaving
+	if h.Backlog > 0 {
+		e.Backlog = new(h.Backlog - 1)
 	}
 }
 
@@ -97,15 +101,16 @@ func (f *fleet) stored(records []uplink.Record, refused uplink.Refusals, now tim
 	return n
 }
 
-// hasLeftNothing reports whether an edge without a link had a backlog of 0 when it was last heard. One that was heard
-// after linksAt, when the links were listed, may have just connected.
+// hasLeftNothing reports whether an edge without a link has stopped on purpose, with a backlog of 0. One that has only
+// fallen silent may have lost its power or its network, which the operator must see. One that was heard after linksAt,
+// when the links were listed, may have just connected.
 func (e *Edge) hasLeftNothing(linksAt time.Time) bool {
 	isEmpty := e.Backlog != nil && *e.Backlog == 0
-	return isEmpty && e.LastContact.Before(linksAt)
+	return e.hasSignedOff && isEmpty && e.LastContact.Before(linksAt)
 }
 
 // Fleet returns the edges that were heard or have an entry, sorted by name. It forgets an edge without an entry that
-// has left with a backlog of 0, because an autoscaled fleet replaces its machines all the time.
+// has stopped with a backlog of 0, because an autoscaled fleet replaces its machines all the time.
 func (s *Source) Fleet() []Edge {
 	now := time.Now()
 	all := map[string]Edge{}

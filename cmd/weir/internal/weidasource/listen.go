@@ -160,7 +160,7 @@ func (s *Source) keep(peer weida.PeerIdentity, a arrival) (answer, error) {
 	for i := range a.records {
 		a.records[i].Peer = name // whatever it has claimed
 	}
-	s.fleet.heard(name, a.header.Backlog, time.Now())
+	s.fleet.heard(name, a.header, time.Now())
 	if a.header.Inquiry > 0 {
 		return s.answerInquiry(peer.String(), a.header)
 	}
