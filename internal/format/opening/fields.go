@@ -43,7 +43,9 @@ func keepHeadForFields(r *record.Record) {
 		origin = *r.Origin
 	}
 	origin.Request = r.Request
-	origin.EventID = eventID(r.Request.Header, func() []byte { return r.Payload })
+	if !isRow(r) {
+		origin.EventID = eventID(r.Request.Header, func() []byte { return r.Payload })
+	}
 	r.Origin = &origin
 }
 

@@ -18,6 +18,8 @@ type Node struct {
 	Program  string
 	// Data is its data directory.
 	Data string
+	// Env adds to the environment of its commands.
+	Env []string
 
 	config string   // the file
 	run    []string // the command that runs it
@@ -58,18 +60,11 @@ func (n *Node) configure(dir, settings string) error {
 	return os.WriteFile(n.config, []byte("[admin]\nlisten = ''\n"+settings), 0o600)
 }
 
-// SetGeneral adds a key that belongs to no section to the configuration. value is in TOML.
-func (n *Node) SetGeneral(key, value string) error {
-	text, err := os.ReadFile(n.config)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(n.config, fmt.Appendf(nil, "%s = %s\n%s", key, value, text), 0o600)
-}
-
 // Command returns a command of the node's program, with its configuration.
 func (n *Node) Command(args ...string) *exec.Cmd {
-	return exec.Command(n.Program, slices.Concat(args, []string{"--config", n.config})...)
+	cmd := exec.Command(n.Program, slices.Concat(args, []string{"--config", n.config})...)
+	cmd.Env = append(os.Environ(), n.Env...)
+	return cmd
 }
 
 // Run runs a command with that input, and returns its output.

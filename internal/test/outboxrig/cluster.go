@@ -37,7 +37,8 @@ type Cluster struct {
 	pooler   *launch.Process
 }
 
-// StartCluster creates and starts a server on a loopback address. The caller must close the result, also after an error.
+// StartCluster creates and starts a server on a loopback address. The caller must close the result, also after an
+// error.
 func StartCluster(ctx context.Context, address string) (*Cluster, error) {
 	c := &Cluster{Address: address, password: rand.Text()}
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid

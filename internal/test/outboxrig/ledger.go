@@ -153,8 +153,8 @@ func Compare(committed []string, accepted []Request) Ledger {
 	return l
 }
 
-// Endure starts two relays and the writers, and inflicts the faults in turn, with traffic in between. The endpoint fails
-// one request in 200. before is called before each fault.
+// Endure starts two relays and the writers, and inflicts the faults in turn, with traffic in between. The endpoint
+// fails one request in 200. before is called before each fault.
 func (a *App) Endure(ctx context.Context, s Settings, faults []Fault, before func(Fault)) (Ledger, *Writers, error) {
 	var requests atomic.Int64
 	a.Endpoint.Answer(func(Request) int {

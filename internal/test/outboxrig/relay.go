@@ -25,8 +25,8 @@ type Settings struct {
 	Drain string
 	// Sinks has whole sections. Empty: the app's endpoint, with the column type in the header X-Type.
 	Sinks string
-	// General has the keys before the first section.
-	General map[string]string
+	// Env has further settings, as variables.
+	Env []string
 }
 
 // ShortLease is the part of Settings.Source that keeps a takeover brief.
@@ -47,11 +47,7 @@ func (a *App) StartRelay(s Settings) (*Relay, error) {
 	if err != nil {
 		return nil, err
 	}
-	for key, value := range s.General {
-		if err := node.SetGeneral(key, value); err != nil {
-			return nil, err
-		}
-	}
+	node.Env = s.Env
 	r := &Relay{node}
 	a.Relays = append(a.Relays, r)
 	return r, r.Start()

@@ -78,11 +78,13 @@ func (c Case) Run(ctx context.Context, o Options) (_ []Figure, err error) {
 }
 
 func (t *trial) atMost(measure string, got, target float64, unit string) {
-	t.figures = append(t.figures, Figure{measure, fmt.Sprintf("%.1f%s", got, unit), fmt.Sprint(target, unit), got <= target})
+	result := fmt.Sprintf("%.1f%s", got, unit)
+	t.figures = append(t.figures, Figure{measure, result, fmt.Sprint(target, unit), got <= target})
 }
 
 func (t *trial) atLeast(measure string, got, target float64, unit string) {
-	t.figures = append(t.figures, Figure{measure, fmt.Sprintf("%.0f%s", got, unit), fmt.Sprint(target, unit), got >= target})
+	result := fmt.Sprintf("%.0f%s", got, unit)
+	t.figures = append(t.figures, Figure{measure, result, fmt.Sprint(target, unit), got >= target})
 }
 
 // note adds a figure that has no target.

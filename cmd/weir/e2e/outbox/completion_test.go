@@ -4,6 +4,7 @@ package outbox
 
 import (
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -12,7 +13,7 @@ import (
 )
 
 func TestWaitsAndExits(t *testing.T) {
-	strictExit := map[string]string{"fail_if_undelivered": "true", "deliver_before_exit": "'1h'"}
+	strictExit := []string{"WEIR_FAIL_IF_UNDELIVERED=true", "WEIR_DELIVER_BEFORE_EXIT=1h"}
 	runAll(t, map[string]func(*site){
 		"a wait covers the rows that no poll has seen": func(s *site) {
 			a := s.start(settings{Source: deleting + "poll = '1h'"})
@@ -51,9 +52,7 @@ func TestWaitsAndExits(t *testing.T) {
 		},
 		"copies that hang or are dead are not undelivered at exit": func(s *site) {
 			s.sql("INSERT INTO outbox (aggregate) VALUES (99)")
-			a := s.start(settings{General: map[string]string{
-				"fail_if_undelivered": "true", "deliver_before_exit": "'1h'", "shutdown_timeout": "'2s'",
-			}})
+			a := s.start(settings{Env: append(slices.Clip(strictExit), "WEIR_SHUTDOWN_TIMEOUT=4s")})
 			a.awaitDead(1)
 			s.hang()
 			s.insert(100, "e", "i % 20")
@@ -65,7 +64,7 @@ func TestWaitsAndExits(t *testing.T) {
 		},
 		"a pushed record among paused copies is undelivered at exit": func(s *site) {
 			s.endpoint.AnswerAll(http.StatusServiceUnavailable)
-			a := s.start(settings{General: strictExit})
+			a := s.start(settings{Env: strictExit})
 			a.run("drain", "pause")
 			s.insert(100, "e", "i % 20")
 			a.await("the copies", func(o admin.Outbox) bool { return o.ReadRows == 100 })

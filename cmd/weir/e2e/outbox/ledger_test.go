@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/outboxrig"
+	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
@@ -162,6 +163,22 @@ func TestRowsThatFail(t *testing.T) {
 			a := s.start(settings{Source: deleting + "max_rows = 50"})
 			o := a.await("the limit", func(o admin.Outbox) bool { return o.Limit == "max_rows" && o.StuckKey != "" })
 			s.wantEqual("key, rows and level", []any{o.StuckKey, o.ReadRows, a.status().Level}, []any{99, 50, admin.Bad})
+			s.endpoint.AnswerAll(http.StatusOK)
+			s.settleWithoutDuplicates()
+		},
+		"the copies of large rows stop at 256 MiB": func(s *site) {
+			s.sql(`ALTER TABLE outbox ALTER payload TYPE text;
+				INSERT INTO outbox (aggregate, payload) SELECT 1, repeat('x', 8 << 20) FROM generate_series(1, 40)`)
+			a := s.start(settings{Sinks: "[sink]\ntype = 'http'\nhttp.url = 'http://" + testaddr.Reserve(s) + "'"})
+			o := a.await("the limit", func(o admin.Outbox) bool { return o.Limit != "" })
+			s.wantEqual("limit, rows and estimate", []any{o.Limit, o.ReadRows, o.EstimatedRows}, "[256 MiB 32 40]")
+		},
+		"a full WAL only slows the rows down": func(s *site) {
+			s.endpoint.AnswerAll(http.StatusServiceUnavailable)
+			s.insert(300, "e", "i % 20")
+			s.sql("UPDATE outbox SET payload = payload || jsonb_build_object('pad', repeat('x', 100000))")
+			a := s.start(settings{Env: []string{"WEIR_WAB_MAX_BYTES=16MiB"}})
+			a.awaitProblem("store rows in the WAL")
 			s.endpoint.AnswerAll(http.StatusOK)
 			s.settleWithoutDuplicates()
 		},

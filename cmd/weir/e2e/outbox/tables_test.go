@@ -101,7 +101,8 @@ func TestTheTablesOfApplications(t *testing.T) {
 	}
 	scenarios["the settings of a session change no id"] = func(s *site) {
 		s.sql(`CREATE TABLE t (id timestamptz PRIMARY KEY, n float8 UNIQUE, payload bytea, created_at timestamptz);
-			INSERT INTO t VALUES ('2026-03-04 05:06:07.8+00', 0.1, '\x00ff', now()), ('2026-04-03', 0.1 + 0.2::float8, 'b', NULL);
+			INSERT INTO t VALUES ('2026-03-04 05:06:07.8+00', 0.1, '\x00ff', now()),
+				('2026-04-03', 0.1 + 0.2::float8, 'b', NULL);
 			GRANT SELECT, DELETE ON t TO relay`)
 		s.refuse("", http.StatusServiceUnavailable)
 		with := settings{Source: deleting + "table = 't'\norder_by = 'n'", Drain: "order_key = '{header.n}'"}

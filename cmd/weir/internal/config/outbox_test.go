@@ -39,7 +39,8 @@ func TestWhatAnOutboxRefuses(t *testing.T) {
 		"[source.outbox]\ndone = 'delete'\nurl = 'postgres://u:hush@db/a'": "contains a password",
 	} {
 		_, err := loadOutbox(t, text)
-		if got := fmt.Sprint(err); (err == nil) != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "hush") {
+		got := fmt.Sprint(err)
+		if (err == nil) != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "hush") {
 			t.Errorf("%s\ngot %v, want %q", text, err, want)
 		}
 	}

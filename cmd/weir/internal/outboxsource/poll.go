@@ -6,7 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
+
+	"github.com/weir-agent/weir/internal/engine/tracking"
 )
 
 const (
@@ -57,7 +60,7 @@ func (r *relay) canReadOn() bool {
 	if !r.hasUnread {
 		return false
 	}
-	worthwhile := max(min(maxFetchRows, r.o.MaxRows/2), 1)
+	worthwhile := max(min(windowRows, r.o.MaxRows)/2, 1)
 	canFinish := len(r.window.finishing) >= worthwhile && r.finishAt.IsZero()
 	return canFinish || r.room() >= worthwhile
 }
@@ -159,8 +162,8 @@ func (r *relay) list(ctx context.Context, room int) (unread []version, err error
 // than the last ones, or because one has changed since the listing. The next poll then finds the order again.
 func (r *relay) fetch(ctx context.Context, asked []version) (isWhole bool, err error) {
 	t := r.table
-	var rows []*row
-	var payloads [][]byte
+	rows := make([]*row, 0, len(asked))
+	payloads := make([][]byte, 0, len(asked))
 	size := 0
 	isWhole = true
 	isFirst := true
@@ -223,29 +226,48 @@ func (r *relay) waitingSince(created, now time.Time) time.Time {
 	return earlier(since, now)
 }
 
-// store appends the copies of rows to the WAL.
+// store appends the copies of rows to the WAL. The server would be idle meanwhile, so it finishes the confirmed rows.
 func (r *relay) store(ctx context.Context, rows []*row, payloads [][]byte) error {
-	for len(rows) > 0 {
-		n, size := 0, 0
-		for n < len(rows) && size < appendBytes {
-			size += rows[n].size
-			n++
-		}
-		number, err := r.term.Append(payloads[:n]...)
-		if err != nil {
-			return r.failToStore(ctx, err)
-		}
-		now := time.Now()
-		for _, stored := range rows[:n] {
-			stored.number = number
-			number++
-			r.window.add(stored, now)
-		}
-		r.read += uint64(n)
-		rows = rows[n:]
-		payloads = payloads[n:]
+	r.collect()
+	var stored int
+	var appendErr error
+	var appending sync.WaitGroup
+	term := r.term
+	appending.Go(func() { stored, appendErr = appendCopies(term, rows, payloads) })
+	var finishErr error
+	if r.db.isOpen() { // a fetch that has stopped early has closed it
+		finishErr = r.finish(ctx)
 	}
-	return nil
+	appending.Wait()
+	now := time.Now()
+	for _, added := range rows[:stored] {
+		r.window.add(added, now)
+	}
+	r.read += uint64(stored)
+	if appendErr != nil {
+		return r.failToStore(ctx, appendErr)
+	}
+	return finishErr
+}
+
+// appendCopies gives each row the number of its copy, and returns how many of the first rows have one.
+func appendCopies(term *tracking.Term, rows []*row, payloads [][]byte) (stored int, err error) {
+	for stored < len(rows) {
+		end, size := stored, 0
+		for end < len(rows) && size < appendBytes {
+			size += rows[end].size
+			end++
+		}
+		number, err := term.Append(payloads[stored:end]...)
+		if err != nil {
+			return stored, err
+		}
+		for ; stored < end; stored++ {
+			rows[stored].number = number
+			number++
+		}
+	}
+	return stored, nil
 }
 
 // failToStore returns the error for a failed append. A relay that has nothing to deliver and cannot store anything

@@ -1,0 +1,77 @@
+//go:build servers && linux
+
+package outbox
+
+import (
+	"net/http"
+	"path/filepath"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
+)
+
+func TestTheRelayFollowsAFailoverBetweenSeveralHosts(t *testing.T) {
+	t.Parallel()
+	program := launchtest.Build(t, "cmd/weir")
+	primary := pgtest.Start(t, "fsync = off\n")
+	primary.Exec("CREATE ROLE relay LOGIN PASSWORD '"+pgtest.Password+"'",
+		outboxsource.SetupSQL(outboxsource.Options{}, "relay"))
+	standby := primary.Standby()
+	node, err := launch.NewWeir(program, filepath.Join(t.TempDir(), "w"), "[sink]\ntype = 'discard'")
+	if err != nil {
+		t.Fatal(err)
+	}
+	hosts := standby.Address + "," + primary.Address
+	node.Env = []string{
+		"WEIR_SOURCE_OUTBOX_URL=postgres://relay:" + pgtest.Password + "@" + hosts + "/weir",
+		"WEIR_SOURCE_OUTBOX_DONE=delete",
+	}
+	defer node.Close()
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	await := func(what string, isWanted func(*admin.Outbox) bool) {
+		launchtest.Until(t, what, func() bool {
+			var st admin.Status
+			err := node.Admin().Call(t.Context(), http.MethodGet, "/api/v1/status", &st)
+			return err == nil && isWanted(st.Sources[1].Outbox)
+		})
+	}
+	const insert = `INSERT INTO outbox (payload) VALUES ('{}')`
+	primary.Exec(insert)
+	await("the primary's row", func(o *admin.Outbox) bool { return o.FinishedRows == 1 })
+	primary.Stop()
+	await("a failure", func(o *admin.Outbox) bool { return o.Role == admin.OutboxFailing })
+	standby.Exec("SELECT pg_promote()", "DELETE FROM outbox", insert)
+	await("the standby's row", func(o *admin.Outbox) bool { return o.FinishedRows == 2 && o.Terms > 1 })
+	if log := node.Log.String(); hasText(pgtest.Password)(log) {
+		t.Errorf("the password is in the log output:\n%s", log)
+	}
+}
+
+// The previous release knows no terms, so it sends the copies that are left. They must be the same records.
+func TestThePreviousReleaseSendsTheCopiesWithTheirIDs(t *testing.T) {
+	t.Parallel()
+	previous := launchtest.BuildRelease(t, "377ed397", "cmd/weir")
+	s := newSite(t, startCluster(t), "")
+	s.endpoint.AnswerAll(http.StatusServiceUnavailable)
+	s.insert(10, "e", "i")
+	a := s.start(brief)
+	a.await("the copies", func(o admin.Outbox) bool { return o.ReadRows == 10 })
+	s.must(a.Kill())
+	s.endpoint.AnswerAll(http.StatusOK)
+	old, err := launch.NewWeir(previous, t.TempDir(), "[sink]\n"+s.app.HTTPSink("X-Type = '{header.type}'"))
+	s.must(err)
+	old.Data = a.Data
+	old.Env = []string{"WEIR_DATA_DIR=" + a.Data}
+	defer old.Close()
+	s.must(old.Start())
+	s.wantEqual("header", typeOf(s.awaitAccepted(10)[0]), "t")
+	s.must(old.Stop())
+	s.start(brief)
+	s.wantEqual("duplicates", s.settle().Duplicates, 10)
+}
