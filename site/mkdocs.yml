@@ -108,6 +108,9 @@ nav:
       - docs/reference/guarantees.md
       - docs/reference/delivery.md
       - docs/reference/sink-changes.md
+      - docs/reference/replay.md
+      - docs/reference/http-source.md
+      - docs/reference/config-check.md
       - docs/reference/pairs.md
       - docs/reference/outbox.md
       - docs/reference/configuration.md
