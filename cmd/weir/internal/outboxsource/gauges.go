@@ -15,8 +15,9 @@ const (
 	statisticsLag = 12 * time.Second
 	// A table that keeps its delivered rows has no statistics about those that wait. The relay counts up to maxCounted of
 	// them, at most every countInterval.
-	maxCounted    = 1_000_000
-	countInterval = 10 * time.Second
+	maxCounted       = 1_000_000
+	countInterval    = 10 * time.Second
+	maxCountInterval = 2 * time.Minute
 	// gaugeShare makes the pause after a count or a survey that many times as long as the work.
 	gaugeShare = 100
 )
@@ -64,7 +65,7 @@ func (r *relay) countIfDue(ctx context.Context) error {
 		return nil
 	}
 	values, err := r.db.first(ctx, r.table.countSQL(maxCounted))
-	r.countAt = began.Add(max(countInterval, gaugeShare*time.Since(began)))
+	r.countAt = began.Add(min(max(countInterval, gaugeShare*time.Since(began)), maxCountInterval))
 	if err != nil {
 		return fmt.Errorf("count the rows: %w", err)
 	}

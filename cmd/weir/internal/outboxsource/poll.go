@@ -22,8 +22,9 @@ const (
 	appendBytes = 256 << 10
 	// fullPollInterval is how often a relay without room looks whether someone has deleted or corrected its rows.
 	fullPollInterval = 10 * time.Second
-	// pollShare makes the pause after a slow poll that many times as long as the poll.
+	// pollShare makes the pause between slow polls that many times as long as a poll, up to maxPause.
 	pollShare = 4
+	maxPause  = 10 * time.Second
 )
 
 var errEnough = errors.New("the rest of the rows are left for the next fetch")
@@ -36,7 +37,8 @@ type reader struct {
 
 	pollAt   time.Time
 	listedAt time.Time
-	pollTime time.Duration
+	// pollTime is how long the last listing took, and earlierPollTime how long the one before.
+	pollTime, earlierPollTime time.Duration
 	// hasUnread is set if the last poll has left rows in the table for lack of room.
 	hasUnread bool
 	// listed counts the rows of the last poll, and sawAll says whether the table had no others.
@@ -102,7 +104,9 @@ func (r *relay) poll(ctx context.Context, stop <-chan struct{}) error {
 	if !r.hasUnread {
 		r.readAllAt = began
 	}
-	r.pollAt = began.Add(max(r.o.Poll, (1+pollShare)*r.pollTime))
+	// One slow poll has probably waited for a lock or a pooler, and has cost the server nothing.
+	pause := min(pollShare*min(r.pollTime, r.earlierPollTime), maxPause)
+	r.pollAt = began.Add(max(r.o.Poll, r.pollTime+pause))
 	return nil
 }
 
@@ -136,6 +140,7 @@ func (r *relay) list(ctx context.Context, room int) (unread []version, err error
 		return nil, err
 	}
 	r.listedAt = began
+	r.earlierPollTime = r.pollTime
 	r.pollTime = time.Since(began)
 	r.hasUnread = hasMore
 	r.listed = listed

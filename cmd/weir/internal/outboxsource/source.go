@@ -20,6 +20,8 @@ import (
 const (
 	// handoverTimeout limits a stop, in which the relay awaits its requests, finishes their rows and frees the lease.
 	handoverTimeout = 2 * time.Second
+	// finishDelay limits how long confirmed rows wait for their delete, and so the duplicates after a crash.
+	finishDelay = 100 * time.Millisecond
 	// After a failure, the relay waits for minBackoff, and twice as long after each further one.
 	minBackoff = 100 * time.Millisecond
 	maxBackoff = time.Second
@@ -156,6 +158,11 @@ func (s *Source) await(ctx, queries context.Context, until time.Time, failure er
 			return
 		case <-r.host.Copies.Changed():
 			r.collect()
+			canFinish := failure == nil && len(r.window.finishing) > 0 && r.finishAt.IsZero()
+			if soon := time.Now().Add(finishDelay); canFinish && soon.Before(until) {
+				until = soon
+				timer.Reset(finishDelay)
+			}
 		case q := <-s.questions:
 			q.answer <- r.answer(queries, q.mark, failure)
 			if q.mark == nil && failure == nil { // a wait has begun, and need not last until the next poll
