@@ -23,6 +23,7 @@ type adoptedBacklog struct {
 
 	// passed has the names that a further listing must not add again, because they are refused or in garbage.
 	passed  map[string]bool
+	denied  map[objectName]bool // those to which the server has denied access once
 	refused refusals
 	// hadObjects is true once a listing has shown any, and hasMore if the last one was cut at its limit.
 	hadObjects, hasMore bool

@@ -34,6 +34,10 @@ var (
 	ErrDenied  = errors.New("the server refuses access")
 )
 
+// isUnavailable reports whether repeating a request for an object would not help. S3 denies access to a missing object
+// if the caller may list only a prefix of the bucket, so ErrDenied does not prove that the object exists.
+func isUnavailable(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, ErrDenied) }
+
 // Condition says when a Put may take effect. The zero value is always true.
 type Condition struct {
 	IsAbsent bool

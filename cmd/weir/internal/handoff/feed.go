@@ -21,10 +21,23 @@ const (
 	windowBytes   = 16 << 20
 	// fetchBytes limits the objects that an adopter reads ahead.
 	fetchBytes = 1 << 20
+	// feedsPerStep lets several rounds of small objects into the log between two rounds of deletes.
+	feedsPerStep = 8 * parallelRequests
 )
 
-// feed takes the next step with the backlog that is being read, or claims another. It reports whether it did anything.
-func (a *adopter) feed(ctx context.Context) (bool, error) {
+// feed fills the window, as far as a few requests allow. It reports whether it could go on.
+func (a *adopter) feed(ctx context.Context) (hasMore bool, err error) {
+	for range feedsPerStep {
+		hasMore, err = a.feedOnce(ctx)
+		if err != nil || !hasMore || a.hasEnded.Load() {
+			break
+		}
+	}
+	return hasMore, err
+}
+
+// feedOnce goes on with the backlog that is being read, or claims another. It reports whether it did anything.
+func (a *adopter) feedOnce(ctx context.Context) (bool, error) {
 	a.counts.waitsFor = ""
 	open, _ := a.term.Counts()
 	if open == 0 {
@@ -83,8 +96,9 @@ func (a *adopter) reserve(open int) bool {
 	a.publishBusy()
 	chosen, found := a.directory.reserve(a.sink.ID)
 	if found {
-		lease := a.newLease(chosen.name, a.wake)
-		a.backlogs = append(a.backlogs, &adoptedBacklog{offer: chosen, lease: lease, passed: map[string]bool{}})
+		a.backlogs = append(a.backlogs, &adoptedBacklog{
+			offer: chosen, lease: a.newLease(chosen.name, a.wake), passed: map[string]bool{}, denied: map[objectName]bool{},
+		})
 	}
 	return found
 }
@@ -209,9 +223,6 @@ func (a *adopter) get(ctx context.Context, o *adoptedObject) ([]byte, error) {
 	return body, nil
 }
 
-// isUnavailable reports whether repeating a request for an object would not help.
-func isUnavailable(err error) bool { return errors.Is(err, ErrMissing) || errors.Is(err, ErrDenied) }
-
 // skipUnavailable handles the failure to read an object. It returns the error if the request should be repeated.
 func (a *adopter) skipUnavailable(o *adoptedObject, err error) error {
 	switch b := o.backlog; {
@@ -219,6 +230,10 @@ func (a *adopter) skipUnavailable(o *adoptedObject, err error) error {
 		// Another weir has finished the object, or has put its other records into a new one.
 		a.forget(o)
 		b.passed[o.name.String()] = true
+		b.phase = listing
+	case errors.Is(err, ErrDenied) && !b.denied[o.name]: // Only a listing shows whether the object exists.
+		a.forget(o)
+		b.denied[o.name] = true
 		b.phase = listing
 	case errors.Is(err, ErrDenied):
 		a.refuse(o, fmt.Errorf("%w: %s", errForAnotherWeir, oneLine(err)))

@@ -127,7 +127,7 @@ func (l *lease) put(ctx context.Context, c Condition) error {
 // findOwnTag returns the entity tag of the stored lease, or ErrChanged if that is not this one.
 func (l *lease) findOwnTag(ctx context.Context) (string, error) {
 	text, tag, err := l.client.get(ctx, l.name, 0, maxLeaseBytes)
-	if err != nil && !errors.Is(err, ErrMissing) {
+	if err != nil && !isUnavailable(err) {
 		return "", err
 	}
 	var stored leaseContent

@@ -35,6 +35,8 @@ type simBucket struct {
 	keepsFolders bool
 	folders      map[string]bool
 	requests     admin.HandoffRequests
+	// denies, unless it is nil, says which objects must not be read.
+	denies func(name string) bool
 	// fineSince is when the weather last became fine.
 	fineSince time.Time
 }
@@ -63,7 +65,8 @@ func (c connection) request(ctx context.Context, count *uint64, apply func() err
 	}
 	w.mu.Lock()
 	*count++
-	weather, latency := w.bucket.weather, w.bucket.latency
+	weather := w.bucket.weather
+	latency := w.bucket.latency
 	luck := w.random.IntN(6)
 	delay := time.Duration(w.random.Int64N(int64(40 * time.Second)))
 	w.mu.Unlock()
@@ -119,6 +122,9 @@ func (c connection) Put(ctx context.Context, name string, data []byte, condition
 func (c connection) Get(ctx context.Context, name string, maxBytes int64) ([]byte, string, error) {
 	found := make(chan simObject, 1)
 	err := c.request(ctx, &c.w.bucket.requests.Get, func() error {
+		if denies := c.w.bucket.denies; denies != nil && denies(name) {
+			return ErrDenied
+		}
 		o, exists := c.w.bucket.objects[name]
 		if !exists {
 			return ErrMissing

@@ -208,7 +208,12 @@ func (v *volume) damage(w *world, draw *rand.Rand) {
 	offset := 512 + draw.Int64N(int64(len(bytes.TrimRight(content, "\x00"))-512))
 	w.note("the disk of %s is damaged in %s at %d", v.host, name, offset)
 	w.must(v.disk.FlipBit(name, offset, 0))
-	w.locked(func() { v.isDisordered = true })
+	w.locked(func() {
+		v.isDisordered = true
+		for _, r := range w.records {
+			r.isOnDamagedDisk = r.isOnDamagedDisk || r.volume.host == v.host
+		}
+	})
 	w.excuseUnsafe(v)
 }
 

@@ -155,7 +155,7 @@ func (p *pod) describeSinks(table *opening.Table) (all []engine.Sink) {
 		open := func(*engine.Delivery) (sinks.Sink, drain.Options, error) {
 			o := drain.Options{
 				OrderKey: p.w.orderKey, SpillBusyKeys: true, BackoffMax: 5 * time.Second, StopTimeout: 5 * time.Second,
-				OpenRecord: table.ForFields(), FirstStored: table.FirstStored(),
+				BatchRecords: p.w.batchRecords, OpenRecord: table.ForFields(), FirstStored: table.FirstStored(),
 			}
 			return table.Wrap(endpointSink{e, p}), o, nil
 		}

@@ -29,6 +29,7 @@ type world struct {
 	endpoints    []*endpoint
 	keys         [][]byte
 	orderKey     string
+	batchRecords int
 	padding      string
 	segmentBytes int64
 	durability   record.Durability
@@ -71,6 +72,8 @@ type pushed struct {
 	ackedAt     time.Time
 	ackedID     record.ID
 	fates       []fate
+
+	isOnDamagedDisk bool
 }
 
 type fate struct {
@@ -248,8 +251,11 @@ func (w *world) receiveLocked(e *endpoint, b sinks.Batch) (outcomes []sinks.Outc
 		}
 		hasItsOrigin := got.Origin.Host == r.volume.host && got.Origin.Source == "socket"
 		f := &r.fates[e.index]
-		if !hasItsOrigin || !got.Appended.Equal(r.ackedAt) || f.isAccepted && got.ID != f.acceptedID {
-			w.t.Errorf("record %d arrived as %s from %+v, with the time %v", r.number, got.ID, got.Origin, got.Appended)
+		// The log gives a later time to the records of a group whose header is damaged.
+		hasItsTime := got.Appended.Equal(r.ackedAt) || r.isOnDamagedDisk && got.Appended.After(r.ackedAt)
+		hasOtherID := f.isAccepted && got.ID != f.acceptedID
+		if !hasItsOrigin || !hasItsTime || hasOtherID {
+			w.t.Errorf("record %d arrived as %s from %s, with the time %v", r.number, got.ID, got.Origin.Host, got.Appended)
 		}
 		if f.isAccepted {
 			w.duplicates++
