@@ -210,9 +210,6 @@ func (w *Waiting) AccountsFor(shard int, run uint64, r wab.Range, records int) b
 	return !slices.ContainsFunc(tally.Ranges{r}.Without(w.views[shard].Waiting), unproven.Overlaps)
 }
 
-// SourcesDigest returns a number that changes with the set of sources that the sink takes.
-func (w *Waiting) SourcesDigest() uint64 { return hashOf(w.account.opts.Sources) }
-
 // HasHidden reports whether further records wait that cannot be read at present, as for want of a key.
 func (w *Waiting) HasHidden() bool {
 	a := w.account

@@ -41,7 +41,7 @@ func (p *handoffPart) open(cfg *config.Config) error {
 		if cfg.HandsOff(s) {
 			sinks = append(sinks, handoff.Sink{
 				ID: handoff.SinkID{Name: s.Name, Type: s.Type}, Delivery: p.sinks.deliveries[i].Delivery,
-				Adopted: record.Source(p.storage.routes.Of(s.AdoptedRoute())),
+				Sources: p.ownSources(cfg, s), Adopted: record.Source(p.storage.routes.Of(s.AdoptedRoute())),
 			})
 		}
 	}
@@ -58,6 +58,18 @@ func (p *handoffPart) open(cfg *config.Config) error {
 		}
 	}
 	return nil
+}
+
+// ownSources returns handoff.Sink.Sources.
+func (p *handoffPart) ownSources(cfg *config.Config, s *config.Sink) (sources []record.Source) {
+	taken := cfg.SourcesFor(s, p.storage.routes)
+	for n, route := range p.storage.routes {
+		isInUse := route != config.Route{}
+		if isInUse && !route.IsAdopted() && taken.Has(record.Source(n)) {
+			sources = append(sources, record.Source(n))
+		}
+	}
+	return sources
 }
 
 func (p *handoffPart) connect(cfg *config.Config, sinks []handoff.Sink) error {

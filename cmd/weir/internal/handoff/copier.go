@@ -184,13 +184,17 @@ func (c *copier) collect() {
 			o.claim = o.claim.Without(v.Finished)
 			o.hasFinished = true
 		}
+		if len(o.claim) == 0 && !o.isStored() { // The bucket may be down for long, so the memory is freed now.
+			o.body = []byte{}
+			o.isGone = !o.isSent
+		}
 	}
 	c.dropGone()
 }
 
 // disown forgets an object whose records may be damaged here. One that is not stored yet is uploaded first.
 func (c *copier) disown(o *ownObject) {
-	c.retire(o.backlog, "the data directory has lost some of their records")
+	c.noteStrays(o.backlog, "the data directory has lost some of their records")
 	o.isDisowned = true
 	o.isGone = o.isStored()
 }

@@ -38,7 +38,7 @@ func (c *copier) publish() {
 	f.unread = 0
 	f.hasObjects = len(c.objects) > 0
 	f.isBusy = slices.ContainsFunc(c.backlogs, func(b *ownBacklog) bool {
-		return b.needsListing || b.hasStrays || !f.hasObjects
+		return b.needsListing || b != c.current || !f.hasObjects
 	})
 	lacksCopy := make([]tally.Ranges, len(c.views))
 	for shard, v := range c.views {

@@ -36,6 +36,8 @@ type Options struct {
 type Sink struct {
 	ID       SinkID
 	Delivery *engine.Delivery
+	// Sources has the sources that the sink takes and that may have records, without those of adopted records.
+	Sources []record.Source
 	// Adopted is the source under which the log stores the records that are adopted for the sink. No other sink may
 	// take it, and its form must be opening.Forwarded.
 	Adopted record.Source
@@ -85,16 +87,19 @@ func New(o Options) *Handoff {
 	s.directory = newDirectory(s.client, s.trouble)
 	h := &Handoff{shared: s, target: o.Target, stopping: make(chan struct{})}
 	markers, err := listMarkers(o.Engine.FS())
-	var continued []string
 	for _, sink := range o.Sinks {
 		source := o.Engine.Track(tracking.Options{Source: sink.Adopted, FinishesGivenUp: true})
 		a := newAdopter(s, sink, source)
 		c := newCopier(s, sink, a.noteStuck)
-		continued = append(continued, c.continueMarked(markers))
+		markers = c.continueMarked(markers)
 		s.directory.listed = append(s.directory.listed, a.wake)
 		h.sinks = append(h.sinks, sinkParts{id: sink.ID, copier: c, adopter: a})
 	}
-	if err = errors.Join(err, removeOtherMarkers(o.Engine.FS(), markers, continued)); err != nil {
+	for _, m := range markers {
+		o.Unlimited.Warn("this directory's backlog in the bucket is for a sink that is gone, or that has lost a source; "+
+			"delete its folder unless a sink of that name should get its records", "backlog", string(m.backlog))
+	}
+	if err = errors.Join(err, removeMarkers(o.Engine.FS(), markers)); err != nil {
 		o.Log.Warn("cannot find this directory's backlog in the bucket; it may be delivered twice", "error", err)
 	}
 	return h

@@ -201,6 +201,23 @@ func TestAFailingBucketDelaysNothingAndFailsTheStop(t *testing.T) {
 	}
 }
 
+func TestAFailingBucketDoesNotFillTheMemory(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.setWeather(down)
+		w.orderKey = ""
+		w.endpoints[0].latency = 2 * copyTime
+		p := w.start()
+		for range 10 {
+			p.push(4)
+			time.Sleep(4 * copyTime)
+		}
+		p.stop()
+		if objects := p.handoff.sinks[0].copier.objects; len(objects) > 0 {
+			t.Errorf("the copier keeps %d objects of delivered records", len(objects))
+		}
+	})
+}
+
 func TestAStopWithNothingToCopyNeedsNoBucket(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.setWeather(hanging)
@@ -274,7 +291,7 @@ func TestARestartContinuesItsBacklog(t *testing.T) {
 				w.settle(time.Minute)
 				w.wantDuplicates(0)
 				if markers, _ := listMarkers(p.volume.disk); len(markers) > 0 {
-					t.Errorf("the markers %q are left", markers)
+					t.Errorf("the markers %v are left", markers)
 				}
 			})
 		})

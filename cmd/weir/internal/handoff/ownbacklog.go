@@ -6,15 +6,15 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // This file has the life of a copier's backlogs: how one begins, is continued after a restart, is retired and ends.
 
 // ownBacklog is a backlog that this data directory has written.
 type ownBacklog struct {
-	name  backlogName
-	lease *lease
+	name   backlogName
+	marker marker
+	lease  *lease
 	// needsListing is true if the folder may differ from what the copier knows, because it has not held the lease.
 	needsListing bool
 	// hasStrays is true if the folder has objects that the copier cannot account for, and so must never delete.
@@ -50,24 +50,35 @@ type ownObject struct {
 
 func (o *ownObject) isStored() bool { return o.body == nil }
 
-// continueMarked continues the backlog that an earlier run has left, and returns its marker, or "".
-func (c *copier) continueMarked(markers []string) string {
-	name, found := findMarked(markers, c.sink.ID, c.waiting.SourcesDigest())
-	if !found {
-		return ""
+// continueMarked continues the backlogs that earlier runs have left for the sink, and returns the other markers.
+//
+// New objects go into the newest backlog that has the sink's present name, type and sources. The objects of any other
+// backlog move there, as after a rename.
+func (c *copier) continueMarked(markers []marker) (others []marker) {
+	names := append([]string{c.sink.ID.Name}, c.engine.FormerNames(c.sink.ID.Name)...)
+	sources := bitsOf(c.sink.Sources)
+	for _, m := range markers {
+		of, _ := m.backlog.sink()
+		isOfSink := slices.Contains(names, of.Name) && c.engine.PresentName(of.Name) == c.sink.ID.Name
+		if !isOfSink || !m.hasOnly(sources) {
+			others = append(others, m)
+			continue
+		}
+		b := c.addBacklog(m)
+		b.needsListing = true
+		if of == c.sink.ID && m.sources.Cmp(sources) == 0 {
+			c.current = b
+		}
 	}
-	c.addBacklog(name).needsListing = true
 	c.publish()
-	return c.markerOf(c.current)
+	return others
 }
 
-func (c *copier) markerOf(b *ownBacklog) string { return markerName(b.name, c.waiting.SourcesDigest()) }
-
-func (c *copier) addBacklog(name backlogName) *ownBacklog {
-	c.current = &ownBacklog{name: name, lease: c.newLease(name, c.wake)}
-	c.backlogs = append(c.backlogs, c.current)
-	c.directory.own(name)
-	return c.current
+func (c *copier) addBacklog(m marker) *ownBacklog {
+	b := &ownBacklog{name: m.backlog, marker: m, lease: c.newLease(m.backlog, c.wake)}
+	c.backlogs = append(c.backlogs, b)
+	c.directory.own(b.name)
+	return b
 }
 
 // currentBacklog returns the backlog for new objects, and begins one if there is none.
@@ -75,33 +86,33 @@ func (c *copier) currentBacklog() *ownBacklog {
 	if c.current != nil {
 		return c.current
 	}
-	b := c.addBacklog(newBacklogName(c.sink.ID))
-	if err := writeMarker(c.engine.FS(), c.markerOf(b)); err != nil {
+	c.current = c.addBacklog(marker{backlog: newBacklogName(c.sink.ID), sources: bitsOf(c.sink.Sources)})
+	if err := c.current.marker.write(c.engine.FS()); err != nil {
 		c.log.Warn("cannot note the backlog's name in the data directory; after a restart, it may be delivered twice",
-			"backlog", string(b.name), "error", err)
+			"backlog", string(c.current.name), "error", err)
 	}
-	return b
+	return c.current
 }
 
-// retire leaves the strays of a backlog to be adopted, by this weir or another. No weir adopts a backlog that has a
-// lease, so the copier first moves its other objects to a new backlog.
-func (c *copier) retire(b *ownBacklog, why string) {
+// noteStrays leaves some objects of a backlog to be adopted, by this weir or another. No weir adopts a backlog that has
+// a lease, so the copier first moves its other objects to a new backlog.
+func (c *copier) noteStrays(b *ownBacklog, why string) {
 	if b.hasStrays {
 		return
 	}
 	b.hasStrays = true
 	c.unlimited.Warn("some objects in the bucket will be delivered from there, which may cause duplicates",
 		"sink", c.sink.ID.Name, "backlog", string(b.name), "reason", why)
-	c.forgetMarker(b)
+	c.retire(b)
+	// What this run has seen of the loss may be forgotten by the next, which must therefore not continue the backlog.
+	_ = b.marker.remove(c.engine.FS())
 }
 
-// forgetMarker makes sure that b gets no further objects, now or after a restart.
-func (c *copier) forgetMarker(b *ownBacklog) {
-	if c.current != b {
-		return
+// retire gives a backlog no further objects.
+func (c *copier) retire(b *ownBacklog) {
+	if c.current == b {
+		c.current = nil
 	}
-	c.current = nil
-	_ = vfs.RemoveAny(c.engine.FS(), c.markerOf(b)) // The next start would only list the backlog again.
 }
 
 // secureBacklogs takes each lease that the copier needs and lacks. An owner takes its lease without a condition, because
@@ -167,7 +178,7 @@ func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 	b.needsListing = false
 	c.coverOnlyClaims()
 	if hasStrays {
-		c.retire(b, "the data directory lacks their records, as after a restore, a copy or damage")
+		c.noteStrays(b, "the data directory lacks their records, as after a restore, a copy or damage")
 	}
 	return nil
 }
@@ -181,7 +192,8 @@ func (c *copier) releaseEmpty(ctx context.Context) error {
 		if err := b.lease.release(ctx); err != nil {
 			return err
 		}
-		c.forgetMarker(b)
+		c.retire(b)
+		_ = b.marker.remove(c.engine.FS()) // The next start would only list the backlog again.
 		c.backlogs = slices.DeleteFunc(c.backlogs, func(other *ownBacklog) bool { return other == b })
 		c.directory.leave(b.name, emptied)
 		if b.hasStrays {

@@ -127,7 +127,7 @@ func (w *world) startWith(o podOptions) *pod {
 	for i, e := range w.endpoints {
 		options.Sinks = append(options.Sinks, Sink{
 			ID: SinkID{Name: e.name, Type: cmp.Or(o.sinkType, "http")}, Delivery: p.engine.Deliveries[i],
-			Adopted: ofFirstAdoption + record.Source(i),
+			Sources: []record.Source{ofProducer, ofOutbox}, Adopted: ofFirstAdoption + record.Source(i),
 		})
 	}
 	p.outbox = p.engine.Track(tracking.Options{Source: ofOutbox})
