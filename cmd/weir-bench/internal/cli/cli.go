@@ -137,6 +137,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newHostile(out),
 		newHostileBroker(out),
 		newBacklog(out),
+		newHandoff(out),
 		newZeroMQ(out),
 		newLatency(out),
 		newCompare(out),

@@ -3,6 +3,7 @@
 package combined
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -82,6 +83,11 @@ func daemonSettings(drawn settings, dir, data string) settings {
 	}
 	if drawn["site.encrypted"] != "" {
 		s["wab.key_file"] = path("keys")
+	}
+	if drawn["site.handoff"] != "" {
+		s["handoff.url"] = strconv.Quote(drawn[bucketKey])
+		s["handoff.interval"] = `"100ms"`
+		s["deliver_before_exit"] = cmp.Or(drawn["deliver_before_exit"], `"0s"`)
 	}
 	if drawn["site.http"] != "" {
 		s["source.http.listen"] = path("http.sock")

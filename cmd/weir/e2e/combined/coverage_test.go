@@ -36,7 +36,6 @@ var omittedSettings = []omission{
 	omit("another server's sink, behind the same drain; cmd/weir/e2e/destinations has a ledger for each",
 		"sink.kafka.*", "sink.nats.*", "sink.postgres.*", "sink.mysql.*", "sink.clickhouse.*",
 		"sink.s3.*", "sink.otlp.*"),
-	omit("a history has no bucket", "handoff.*"),
 	omit("a history has no database; cmd/weir/e2e/outbox has the ledger, and TestEngineHistories draws its copies",
 		"source.outbox.*"),
 	omit("a file cannot be slow for a key or reject a record", "sink.file.*"),

@@ -11,6 +11,7 @@
 //	history     one run of a plan
 //	site        the daemon and its commands; config writes its settings, and disk mounts its volume
 //	endpoint    the HTTP server of the sinks, with its faults
+//	bucket      the hand-off's bucket, and its rules
 //	model       what each destination is owed, and the rules for a record that arrives
 //	oracle      the rules for the status, for progress, and for the end of a history
 //	balance     the rules for a sink's balance, and the baseline from which they resume

@@ -43,6 +43,9 @@ var daemonOptions = []option{
 	{"runtime.memory_limit", 10, oneOf(`"256MiB"`)},
 }
 
+// handoffOptions are drawn last, so that a seed has the same steps with and without them.
+var handoffOptions = []option{{"site.handoff", 30, oneOf("true")}}
+
 // The limits on rates and the age are never reached, so they must neither lose nor stop anything.
 var sinkOptions = []option{
 	{"http.format", 24, oneOf(`"ndjson"`, `"ndjson"`, `"ndjson"`, `"raw"`)},
@@ -95,6 +98,7 @@ func draw(seed uint64) plan {
 	p.drawLoss(random)
 	p.drawEnd(random)
 	p.enableSteps()
+	p.drawOptions(random, "", handoffOptions)
 	return p
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/memorys3"
 )
 
 // programs are the binaries of the weir under test, and of the release before it.
@@ -29,6 +30,7 @@ type history struct {
 	disk     *disk
 	model    *model
 	endpoint *endpoint
+	bucket   *memorys3.Server
 
 	program string
 	daemon  *launch.Process
@@ -80,6 +82,8 @@ func runPlan(p plan, binaries programs) (result outcome, err error) {
 		return result, err
 	}
 	h.endpoint = newEndpoint(h.model)
+	h.startBucket()
+	defer h.bucket.Close()
 	result.violation = h.follow(p.steps)
 	if h.daemon != nil {
 		h.daemon.End(os.Kill)

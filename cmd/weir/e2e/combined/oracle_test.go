@@ -45,6 +45,8 @@ func (h *history) wantNothingMissing(because string) {
 // checkExitStatus judges a graceful stop.
 func (h *history) checkExitStatus(status int) {
 	switch mayFail := h.settings["fail_if_undelivered"] != ""; {
+	case status == 0 && mayFail && h.handsOff():
+		h.wantMissingInBucket("weir has exited with status 0 despite fail_if_undelivered")
 	case status == 0 && mayFail:
 		h.wantNothingMissing("weir has exited with status 0 despite fail_if_undelivered")
 	case status == 0, status == 1 && mayFail:
@@ -161,6 +163,7 @@ func (h *history) finish() {
 	h.send("socket", 5, mixedKeys)
 	h.weir("drain wait --strict --timeout " + patience.String())
 	h.wantNothingMissing("weir drain wait --strict has succeeded")
+	h.wantEmptyBucket("weir drain wait --strict has succeeded")
 	h.awaitGreen()
 	if status := h.terminate(); status != 0 {
 		h.fail("exit", "weir has exited with status %d, although everything is delivered", status)

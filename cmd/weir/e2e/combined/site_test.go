@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/memorys3"
 )
 
 // fail ends the history. It is not a method of testing.T, because shrinking expects failures.
@@ -88,6 +89,7 @@ func (h *history) command(ctx context.Context, line string) *exec.Cmd {
 	}
 	cmd := exec.CommandContext(ctx, h.program, strings.Fields(line)...)
 	cmd.Env = []string{"WEIR_CONFIG=" + h.path("weir.toml"), "TMPDIR=" + h.dir}
+	cmd.Env = append(cmd.Env, memorys3.Environment()...)
 	// One thread and fewer collections take a third less CPU time.
 	if line != "run" || h.settings["site.threads"] == "" {
 		cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=400")
@@ -154,6 +156,7 @@ func (h *history) stateOf(st *admin.Status, d *destination) *admin.SinkState {
 }
 
 func (h *history) start() {
+	h.deleteDisownedBacklogs()
 	h.writeConfig()
 	h.endpoint.firstRun = h.run
 	for _, d := range h.model.sinks() {

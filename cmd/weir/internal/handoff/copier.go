@@ -15,6 +15,8 @@ import (
 )
 
 const (
+	// looksPerInterval makes a record due after at most one and a quarter intervals, which leaves time for a burst.
+	looksPerInterval = 4
 	// lookShare keeps the looks at a large dead-letter queue from taking more than about a fifth of the time.
 	lookShare = 5
 	// deletesPerStep keeps the removal of a long backlog from delaying new copies.
@@ -93,13 +95,16 @@ func newCopier(s *shared, sink Sink, noteStuck func(bool)) *copier {
 	return c
 }
 
-// run works until stopping is closed. It looks twice in each interval, so a record is due after at most one and a half.
+// run works until stopping is closed.
 func (c *copier) run(ctx context.Context, stopping <-chan struct{}) {
 	for {
 		began := time.Now()
 		c.look(keepUp)
-		nextLook := began.Add(max(c.interval/2, lookShare*time.Since(began)))
-		_ = c.work(ctx, func() bool { return isClosed(stopping) || time.Now().After(nextLook) }) // The status has it.
+		nextLook := began.Add(max(c.interval/looksPerInterval, lookShare*time.Since(began)))
+		err := c.work(ctx, func() bool { return isClosed(stopping) || time.Now().After(nextLook) })
+		if err != nil { // The status has the error.
+			nextLook = nextLook.Add(c.interval / looksPerInterval)
+		}
 		select {
 		case <-stopping:
 			return

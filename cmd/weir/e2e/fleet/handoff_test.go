@@ -1,0 +1,279 @@
+//go:build unix && !nos3
+
+package fleet
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/launch"
+	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/memorys3"
+)
+
+// deployment is a fleet of weirs that share a bucket and an endpoint.
+type deployment struct {
+	t         *testing.T
+	bucketURL string
+	env       []string
+	endpoint  *httptest.Server
+
+	mu      sync.Mutex
+	isDown  bool
+	arrived ledger.Arrived
+	// order has the payloads that the endpoint has accepted, in that order.
+	order []string
+}
+
+func newDeployment(t *testing.T, bucketURL string, env ...string) *deployment {
+	d := &deployment{t: t, bucketURL: bucketURL, env: append(memorys3.Environment(), env...), isDown: true}
+	d.endpoint = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, err := io.ReadAll(r.Body)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if d.isDown || err != nil {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		d.arrived.Deliver(string(body), ledger.Delivery{ID: strings.Trim(r.Header.Get("Idempotency-Key"), `"`)})
+		d.order = append(d.order, string(body))
+	}))
+	t.Cleanup(d.endpoint.Close)
+	return d
+}
+
+func newDeploymentInMemory(t *testing.T) (*deployment, *memorys3.Server) {
+	bucket := memorys3.Start(memorys3.Options{})
+	t.Cleanup(bucket.Close)
+	return newDeployment(t, bucket.URL+"/"+memorys3.Bucket+"/fleet"), bucket
+}
+
+func (d *deployment) setDown(isDown bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.isDown = isDown
+}
+
+// wantDelivered wants exactly these payloads, in this order.
+func (d *deployment) wantDelivered(want string) {
+	d.t.Helper()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if got := strings.Join(d.order, " "); got != want {
+		d.t.Errorf("the endpoint got %q, want %q", got, want)
+	}
+}
+
+// handoffPod is a weir of a deployment.
+type handoffPod struct {
+	*launchtest.Process
+	d   *deployment
+	dir string
+}
+
+// config returns a configuration with a sink for each name. The first one delivers to the deployment's endpoint.
+func (d *deployment) config(sinks ...string) string {
+	text := "fail_if_undelivered = true\ndeliver_before_exit = '1ms'\nshutdown_timeout = '3s'\n[admin]\nlisten = ''\n" +
+		"[wab]\nsegment_bytes = '1MiB'\n[drain]\nbackoff_max = '200ms'\nnever_overtake = true\n" +
+		fmt.Sprintf("[handoff]\nurl = %q\ninterval = '100ms'\n", d.bucketURL)
+	url := d.endpoint.URL
+	for _, name := range sinks {
+		text += fmt.Sprintf("[[sink]]\nname = %q\ntype = 'http'\n[sink.http]\nurl = %q\n", name, url)
+		other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		d.t.Cleanup(other.Close)
+		url = other.URL
+	}
+	return text
+}
+
+// newPod starts a weir on an empty disk.
+func (d *deployment) newPod(config string) *handoffPod {
+	p := &handoffPod{d: d, dir: d.t.TempDir()}
+	p.start(config)
+	return p
+}
+
+func (p *handoffPod) command(args ...string) *exec.Cmd {
+	cmd := exec.Command(weirtest.Binary(p.d.t), args...)
+	cmd.Env = append([]string{"WEIR_CONFIG=" + filepath.Join(p.dir, "weir.toml"), "WEIR_DATA_DIR=" + p.data()}, p.d.env...)
+	return cmd
+}
+
+func (p *handoffPod) data() string { return filepath.Join(p.dir, "d") }
+
+func (p *handoffPod) start(config string) {
+	weirtest.WriteFile(p.d.t, filepath.Join(p.dir, "weir.toml"), config)
+	p.Process = launchtest.Start(p.d.t, p.command("run"))
+	p.Await("the start", func() bool { return p.call("/healthz", nil) == nil })
+}
+
+func (p *handoffPod) call(route string, reply any) error {
+	return launch.Admin(filepath.Join(p.data(), "admin.sock")).Call(p.d.t.Context(), http.MethodGet, route, reply)
+}
+
+func (p *handoffPod) push(payloads ...string) *handoffPod {
+	for _, payload := range payloads {
+		weirtest.PushText(p.d.t, p.data(), payload)
+	}
+	return p
+}
+
+func (p *handoffPod) awaitHandoff(what string, holds func(*admin.Handoff) bool) {
+	p.Await(what, func() bool {
+		var st admin.Status
+		return p.call("/api/v1/status", &st) == nil && holds(st.Handoff)
+	})
+}
+
+func (p *handoffPod) awaitCopies() {
+	p.awaitHandoff("the copies", func(h *admin.Handoff) bool { return h.CopiedRecords > 0 && h.UncopiedRecords == 0 })
+}
+
+// want runs a command, and checks its exit status and a part of its output.
+func (p *handoffPod) want(status int, text, command string) {
+	p.d.t.Helper()
+	cmd := p.command(strings.Fields(command)...)
+	out, _ := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != status || !strings.Contains(string(out), text) {
+		p.d.t.Errorf("weir %s: %v, want %d and %q:\n%s", command, cmd.ProcessState, status, text, out)
+	}
+}
+
+// wantStop checks the exit status, and parts of the log output.
+func (p *handoffPod) wantStop(status int, texts ...string) {
+	p.d.t.Helper()
+	got := p.Stop()
+	for _, text := range texts {
+		if !strings.Contains(p.Log.String(), text) {
+			p.d.t.Errorf("the log output lacks %q:\n%s", text, p.Log)
+		}
+	}
+	if got != status {
+		p.d.t.Errorf("the exit status is %d, want %d:\n%s", got, status, p.Log)
+	}
+}
+
+func wantEmpty(t *testing.T, bucket *memorys3.Server) {
+	t.Helper()
+	if names := bucket.Names(); len(names) > 0 {
+		t.Errorf("the bucket still has %q", names)
+	}
+}
+
+func TestAJobEmptiesTheBucket(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	d.newPod(d.config("api")).push("a", "b").wantStop(0, "records_remaining=2", "records_handed_off=2")
+
+	job := d.newPod(d.config("api"))
+	job.want(1, "still undelivered", "drain wait --timeout 300ms")
+	d.setDown(false)
+	job.want(0, "everything is delivered\n", "drain wait --strict")
+	d.wantDelivered("a b")
+	wantEmpty(t, bucket)
+	job.wantStop(0, "records_handed_off=0")
+}
+
+func TestAWaitNamesABacklogThatItCannotAdopt(t *testing.T) {
+	t.Parallel()
+	d, _ := newDeploymentInMemory(t)
+	d.newPod(d.config("old")).push("a").wantStop(0)
+	p := d.newPod(d.config("new"))
+	const except = "except 1 backlog in the bucket that this weir cannot adopt"
+	p.want(0, except, "drain wait")
+	p.want(1, except, "drain wait --strict")
+	p.want(0, "s3://bucket/fleet/old-http.", "erase --yes")
+}
+
+func TestAStopWithoutTheBucketFails(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	bucket.Close()
+	p := d.newPod(d.config("api"))
+	p.want(1, "the backlogs in the bucket (list the bucket: ", "drain wait --timeout 1s")
+	p.want(1, "bucket may still hold delivered or dropped records", "erase --yes")
+	p.push("a").wantStop(1, "the hand-off is incomplete", "records_not_copied=1", "records_handed_off=0")
+}
+
+func TestADiscardDeletesTheObjects(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	p := d.newPod(d.config("api")).push("a", "b")
+	p.awaitCopies()
+	p.want(0, "2 records discarded", "drain discard --yes")
+	wantEmpty(t, bucket)
+}
+
+func TestAChangeOfSinksOnOneDiskRepeatsNothing(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	p := d.newPod(d.config("api")).push("a")
+	for i, sinks := range [][]string{{"api", "added"}, {"renamed", "added"}} {
+		p.wantStop(0)
+		p.start(d.config(sinks...))
+		p.push(fmt.Sprint(i))
+	}
+	p.wantStop(0, "records_handed_off=3")
+
+	d.setDown(false)
+	d.newPod(d.config("renamed", "added")).want(0, "everything is delivered\n", "drain wait --strict")
+	d.wantDelivered("a 0 1")
+	wantEmpty(t, bucket)
+}
+
+func TestWithoutTheHandoffWeirAsksNobodyAndSendsNoAdoptedRecord(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	d.newPod(d.config("api")).push("adopted").wantStop(0)
+	p := d.newPod(d.config("api"))
+	p.awaitHandoff("the adoption", func(h *admin.Handoff) bool { return h.AdoptedRecords == 1 })
+	p.wantStop(0)
+
+	credentials := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("weir has asked for credentials: %s %s", r.Method, r.URL)
+	}))
+	defer credentials.Close()
+	d.env = []string{"AWS_EC2_METADATA_DISABLED=true", "AWS_CONTAINER_CREDENTIALS_FULL_URI=" + credentials.URL}
+	d.setDown(false)
+	p.start(strings.Replace(d.config("api"), fmt.Sprintf("%q", d.bucketURL), "''", 1))
+	p.push("own").want(0, "everything is delivered\n", "drain wait --strict")
+	p.wantStop(0)
+	d.wantDelivered("own")
+	if strings.Contains(p.Log.String(), "hand") || len(bucket.Names()) != 1 {
+		t.Errorf("the bucket has %q, and the log output is:\n%s", bucket.Names(), p.Log)
+	}
+}
+
+func TestAnAdopterNeedsNoSource(t *testing.T) {
+	t.Parallel()
+	d, _ := newDeploymentInMemory(t)
+	file := filepath.Join(t.TempDir(), "app.log")
+	if err := os.WriteFile(file, []byte("line\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	socket := filepath.Join(t.TempDir(), "http.sock")
+	sources := fmt.Sprintf("[source.file]\npaths = [%q]\n[source.http]\nlisten = %q\nformat = 'record'\n", file, socket)
+	p := d.newPod(d.config("api") + sources)
+	p.awaitCopies()
+	response, err := launch.Admin(socket).Client().Post("http://localhost/", "text/plain", strings.NewReader("request"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	response.Body.Close()
+	p.wantStop(0, "records_handed_off=2")
+
+	d.setDown(false)
+	d.newPod(d.config("api")).want(0, "everything is delivered\n", "drain wait --strict")
+	d.wantDelivered("line request")
+}
