@@ -63,6 +63,7 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench wear --duration 2s
 	$(BIN)/weir-bench outbox --rows 5000 --duration 200ms --rounds 1
 	$(BIN)/weir-bench recover --gib 0.05
+	$(BIN)/weir-bench handoff --duration 200ms --passes 1 --burst 1000
 	$(BIN)/weir-bench hostile --duration 200ms --passes 1 --peers 50
 	$(BIN)/weir-bench delivery --duration 1s --passes 1
 	$(BIN)/weir-bench weida --duration 50ms --passes 1 --large 16777216 --held 10

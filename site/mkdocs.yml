@@ -113,6 +113,7 @@ nav:
       - docs/reference/config-check.md
       - docs/reference/pairs.md
       - docs/reference/outbox.md
+      - docs/reference/handoff.md
       - docs/reference/configuration.md
       - docs/reference/commands.md
       - docs/reference/fields.md
