@@ -178,36 +178,50 @@ func (w *Waiting) HasLetters(shard int, r wab.Range) bool {
 	return len(w.shards[shard].lettersIn(r)) > 0
 }
 
-// AccountsFor reports whether the views say what became of some records that were copied before this start. They were
-// that many records of one segment, which the given run of the log wrote, and they lay in the range r.
+// Copied describes records of one segment that were copied before this start.
+type Copied struct {
+	Shard int
+	Run   uint64 // of the log, which wrote the segment
+	wab.Range
+	Records int
+	Sources []record.Source // those that they may be from
+}
+
+// AccountsFor reports whether the views say what became of some copied records.
 //
 // The same positions may stand for other records now, or for none. That happens if the data directory is a copy or a
 // restored backup, or if a power cut took records that were not synced.
-func (w *Waiting) AccountsFor(shard int, run uint64, r wab.Range, records int) bool {
+func (w *Waiting) AccountsFor(c Copied) bool {
 	a := w.account
-	if shard >= len(a.shards) {
+	if c.Shard >= len(a.shards) {
 		return false
 	}
-	s := a.shards[shard]
-	segment := segfile.Name{Number: r.From.Segment, Run: run}
+	s := a.shards[c.Shard]
+	segment := segfile.Name{Number: c.From.Segment, Run: c.Run}
 	history := s.log.Lineage()
 	known, mayHaveMore := lineage.KnownRecords(history, segment)
-	wentOnElsewhere := mayHaveMore && r.To.Index-1 > known
+	wentOnElsewhere := mayHaveMore && c.To.Index-1 > known
 	if !lineage.Includes(history, segment) || wentOnElsewhere {
 		return false
 	}
-	if len(w.shards[shard].lettersIn(r)) == records { // All of them are still here.
+	if len(w.shards[c.Shard].lettersIn(c.Range)) == c.Records { // All of them are still here.
+		return true
+	}
+	gone := tally.Ranges{c.Range}.Without(w.views[c.Shard].Waiting)
+	if len(gone) == 0 {
 		return true
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	forgotten := tally.Ranges{{To: s.tally.From}}
-	unproven := tally.Union(forgotten, s.damagedLocked(), s.tally.Ranges(tally.Mixed))
+	// A backfill does not count here, because it proves only what other sinks had left.
+	own := tally.Tally{From: s.tally.From, Coverages: s.tally.Coverages}
+	isForgotten := func(source record.Source) bool { return !own.Covers(source, gone[0].From) }
+	unproven := tally.Union(s.damagedLocked(), s.tally.Ranges(tally.Mixed))
 	keyHidesLetters := a.shards[0].tally.Store.Locked > 0
 	if keyHidesLetters {
 		unproven = tally.Union(unproven, s.finishedLocked())
 	}
-	return !slices.ContainsFunc(tally.Ranges{r}.Without(w.views[shard].Waiting), unproven.Overlaps)
+	return !slices.ContainsFunc(c.Sources, isForgotten) && !slices.ContainsFunc(gone, unproven.Overlaps)
 }
 
 // HasHidden reports whether further records wait that cannot be read at present, as for want of a key.

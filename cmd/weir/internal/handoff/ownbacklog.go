@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/storage/tally"
 )
 
@@ -165,8 +166,12 @@ func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 	}
 	c.dropGone()
 	hasStrays := isCut
+	sources := slices.DeleteFunc(slices.Clone(c.sink.Sources), b.marker.lacks)
 	for name := range unknown {
-		if !c.waiting.AccountsFor(name.shard, name.run, name.positions(), name.records) {
+		copied := account.Copied{
+			Shard: name.shard, Run: name.run, Range: name.positions(), Records: name.records, Sources: sources,
+		}
+		if !c.waiting.AccountsFor(copied) {
 			hasStrays = true
 			continue
 		}
