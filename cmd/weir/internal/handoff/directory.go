@@ -49,6 +49,7 @@ type directory struct {
 	wantedAfter time.Time // a listing must begin after this for the directory to be current
 	recoveredAt time.Time // when a listing last succeeded after a failure
 	hasFailed   bool
+	isCut       bool // the last successful listing has ended at its limit
 	pause       time.Duration
 	nextAt      time.Time
 }
@@ -131,6 +132,7 @@ func (d *directory) list(ctx context.Context) error {
 	d.hasFailed = err != nil
 	if err == nil && !began.Before(d.listedAt) {
 		d.applyLocked(entries, began)
+		d.isCut = isCut
 	}
 	d.pause = min(max(2*d.pause, firstPause), idlePause)
 	if len(d.backlogs) > 0 || len(d.roles) > 0 || err != nil {

@@ -73,7 +73,7 @@ func TestAHealthyFleetUploadsNothing(t *testing.T) {
 	})
 }
 
-// Each pod lists by itself, so the requests of a fleet are those of one pod times its size.
+// Of an idle pod, only the directory makes requests, as TestAHealthyFleetUploadsNothing shows.
 func TestAHundredIdlePodsMakeUnder40000RequestsADay(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		c := &client{bucket: connection{w, &pod{w: w}}}

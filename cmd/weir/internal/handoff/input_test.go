@@ -152,8 +152,12 @@ func TestAnEndlessListingIsCutAndReported(t *testing.T) {
 	for pageEntries, wantPages := range map[int]uint64{0: maxListedPages, 1000: maxListedEntries / 1000} {
 		c := &client{bucket: endlessBucket{pageEntries: pageEntries}}
 		failures := &trouble{log: discard, failing: map[any]failure{}}
-		_ = newDirectory(c, failures).list(t.Context())
-		if _, err := failures.current(); err != errTooManyEntries || c.requests().List != wantPages {
+		d := newDirectory(c, failures)
+		_ = d.list(t.Context())
+		var st admin.Handoff
+		d.describe(&st, nil)
+		_, err := failures.current()
+		if err != errTooManyEntries || c.requests().List != wantPages || !st.Busy {
 			t.Errorf("with pages of %d: %v after %+v", pageEntries, err, c.requests())
 		}
 	}

@@ -42,7 +42,7 @@ func (d *directory) describe(st *admin.Handoff, sinks []SinkID) {
 		st.ListedAt = new(d.listedAt)
 	}
 	isOutdated := d.listedAt.IsZero() || d.listedAt.Before(d.wantedAfter)
-	st.Busy = st.Busy || isOutdated
+	st.Busy = st.Busy || isOutdated || d.isCut
 	st.RefusedObjects = d.foreign.count
 	st.LastRefusal = d.foreign.last
 	for name, role := range d.roles {
