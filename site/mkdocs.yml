@@ -111,6 +111,7 @@ nav:
       - docs/reference/replay.md
       - docs/reference/http-source.md
       - docs/reference/config-check.md
+      - docs/reference/permissions.md
       - docs/reference/pairs.md
       - docs/reference/outbox.md
       - docs/reference/handoff.md
