@@ -85,7 +85,8 @@ func (h *handoffRun) run(ctx context.Context, out io.Writer) error {
 	}
 	fmt.Fprintf(out, "a burst of %d records is copied after %s, counted from its first push\n", h.burst, spreadOf(bursts))
 	fmt.Fprintf(out, "healthy, without the hand-off: %s of CPU time\n", spreadOf(without))
-	_, err := fmt.Fprintf(out, "healthy, with the hand-off:    %s of CPU time, and %d PUT requests\n", spreadOf(with), puts)
+	_, err := fmt.Fprintf(out, "healthy, with the hand-off:    %s of CPU time, and %d PUT requests\n",
+		spreadOf(with), puts)
 	return err
 }
 

@@ -15,9 +15,9 @@ import (
 	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 )
 
-// TestLedgerOfTheHandoff replaces six pods during an outage, in turn by SIGTERM and by SIGKILL, and deletes their disks.
-// The S3 server is killed once too. Each record must arrive once, in its pod's order and under the id of its ack, unless
-// the status had not shown it as copied before a SIGKILL.
+// TestLedgerOfTheHandoff replaces six pods during an outage, in turn by SIGTERM and by SIGKILL, and deletes their
+// disks. The S3 server is killed once too. Each record must arrive once, in its pod's order and under the id of its
+// ack, unless the status had not shown it as copied before a SIGKILL.
 func TestLedgerOfTheHandoff(t *testing.T) {
 	t.Parallel()
 	server := s3test.Start(t)

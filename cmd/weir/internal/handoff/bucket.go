@@ -76,7 +76,8 @@ type client struct {
 }
 
 // call makes one request that transfers about that many bytes.
-func (c *client) call(ctx context.Context, count *atomic.Uint64, bytes int64, request func(context.Context) error) error {
+func (c *client) call(ctx context.Context, count *atomic.Uint64, bytes int64, request func(context.Context) error,
+) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}

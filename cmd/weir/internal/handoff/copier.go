@@ -176,10 +176,10 @@ func (c *copier) dueBefore(shard int) wab.Position {
 
 // collect takes the finished records out of the claims. An object whose claim is empty will be deleted.
 //
-// This is where the invariant holds for a weir's own objects. A position leaves a claim only here, on the account's word
+// This is where the invariant holds for a weir's own objects. A record leaves a claim only here, on the account's word
 // that the sink has finished it, and in noteStored, once its record is in another object. If the disk may have lost a
-// record of an object, the cursor passes that record without a delivery. The object is then the only copy, so the copier
-// forgets it, and leaves it to be adopted.
+// record of an object, the cursor passes that record without a delivery. The object is then the only copy, so the
+// copier forgets it, and leaves it to be adopted.
 func (c *copier) collect() {
 	for _, o := range c.objects {
 		v := &c.views[o.name.shard]

@@ -7,11 +7,11 @@
 //
 // An object never changes. Each upload gets a name that has not existed before, so whoever has seen an object knows its
 // records for good. To remove some records, a weir stores the others under a new name, and then deletes the old object.
-// Deleting is therefore the only way to lose a record, and two places decide it: copier.collect for a weir's own
-// objects, and adopter.collect and adopter.shrink for adopted ones. Each relies only on its own sink, and on objects
-// that it has stored itself after the old one. No weir deletes an object because of what another weir has done or
-// will do, so any number of them may work on one backlog, and a request may take effect late, twice or unconditionally.
-// Leases only prevent duplicates.
+// Deleting is therefore the only way to lose a record, and few places decide it: copier.collect and copier.noteStored
+// for a weir's own objects, and adopter.collect and adopter.shrink for adopted ones. Each relies only on its own sink,
+// and on objects that it has stored itself after the old one. No weir deletes an object because of what another weir
+// has done or will do, so any number of them may work on one backlog, and a request may take effect late, twice or
+// unconditionally. Leases only prevent duplicates.
 //
 // # The parts
 //

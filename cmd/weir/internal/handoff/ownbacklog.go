@@ -116,8 +116,8 @@ func (c *copier) retire(b *ownBacklog) {
 	}
 }
 
-// secureBacklogs takes each lease that the copier needs and lacks. An owner takes its lease without a condition, because
-// it will deliver its records in any case, so an adopter should yield.
+// secureBacklogs takes each lease that the copier needs and lacks. An owner takes its lease without a condition,
+// because it will deliver its records in any case, so an adopter should yield.
 func (c *copier) secureBacklogs(ctx context.Context) error {
 	for _, b := range c.backlogs {
 		if !b.lease.isHeld.Load() {

@@ -11,7 +11,8 @@ import (
 )
 
 // A record travels in the form in which an edge sends it to a hub, which keeps its id, time, host and source. The weir
-// that delivers it takes the place of the one that copied it, so the hand-off adds nothing to the record's list of hops.
+// that delivers it takes the place of the one that copied it, so the hand-off adds nothing to the record's list of
+// hops.
 
 // portable converts records as the log stores them. After an error, it returns those before the one that has failed.
 func portable(table *opening.Table, stored []record.Record) ([]uplink.Record, error) {

@@ -42,9 +42,10 @@ func (a *adopter) review(ctx context.Context, g goal) (bool, error) {
 
 // planMoves finds the objects to replace.
 //
-// An object with only letters left is shrunk, so that a later adopter does not repeat their neighbors. The backlogs with
-// only dead letters are merged into the first of them, so that a fleet's dead letters do not need ever more leases. A
-// letter that is still retried stays in its backlog, because later records of its order key wait for it there.
+// An object with only letters left is shrunk, so that a later adopter does not repeat their neighbors. The backlogs
+// with only dead letters are merged into the first of them, so that a fleet's dead letters do not need ever more
+// leases. A letter that is still retried stays in its backlog, because later records of its order key wait for it
+// there.
 func (a *adopter) planMoves(g goal) (moves []*move) {
 	worst := a.worstStates()
 	keyID := a.codec.keyID()
