@@ -179,16 +179,8 @@ func (a *App) Endure(ctx context.Context, s Settings, faults []Fault, before fun
 }
 
 func (a *App) inflictAll(ctx context.Context, faults []Fault, before func(Fault)) error {
-	const between = 150
 	for _, f := range faults {
-		err := Await(ctx, "the end of the backlog", func() bool {
-			rows, err := a.Number(ctx, "SELECT count(*) FROM outbox")
-			return err == nil && rows < between
-		})
-		if err == nil {
-			err = a.AwaitArrivals(ctx, between)
-		}
-		if err != nil {
+		if err := a.awaitSteadyState(ctx); err != nil {
 			return err
 		}
 		before(f)
@@ -196,5 +188,21 @@ func (a *App) inflictAll(ctx context.Context, faults []Fault, before func(Fault)
 			return fmt.Errorf("%s: %w", f, err)
 		}
 	}
-	return a.AwaitArrivals(ctx, between)
+	return a.awaitSteadyState(ctx)
+}
+
+// awaitSteadyState waits until a relay has sent the backlog of the last fault, and further events.
+func (a *App) awaitSteadyState(ctx context.Context) error {
+	const few = 100
+	if err := a.AwaitArrivals(ctx, few); err != nil {
+		return err
+	}
+	err := Await(ctx, "the end of the backlog", func() bool {
+		rows, err := a.Number(ctx, "SELECT count(*) FROM outbox")
+		return err == nil && rows < few
+	})
+	if err != nil {
+		return err
+	}
+	return a.AwaitArrivals(ctx, few)
 }

@@ -23,7 +23,7 @@ const (
 	// fullPollInterval is how often a relay without room looks whether someone has deleted or corrected its rows.
 	fullPollInterval = 10 * time.Second
 	// pollShare makes the pause between slow polls that many times as long as a poll, up to maxPause.
-	pollShare = 4
+	pollShare = 5
 	maxPause  = 10 * time.Second
 )
 
