@@ -17,6 +17,7 @@ var strictWarnings = []string{
 	// weir
 	"with never_overtake, which allows one batch",
 	"without listener.tls.listen",
+	"without handoff.url",
 	"has no effect on sink",
 	"lets a crash resend new records",
 	"keeps the order only within a shard",

@@ -35,6 +35,11 @@ var routes = []route{
 	{"POST /api/v1/drain/store-cursors", "", "Saves the cursors now.", "where"},
 	{"POST /api/v1/files/scan", "", "Looks for new tailed files and lines now.", "drain wait"},
 	{"POST /api/v1/handoff/list", "", "Lists the hand-off's bucket soon. The status is `busy` until then.", "drain wait"},
+	{
+		"POST /api/v1/outbox/rest", "a JSON body with each source's `mark` from the previous response",
+		"Counts the [outbox rows](outbox.md#waiting-for-rows) that were committed before the first request, as JSON.",
+		"drain wait",
+	},
 	{"POST /api/v1/acknowledge", "", "Clears the reported losses.", "acknowledge"},
 	{"POST /api/v1/reload", "", "Reloads, and lists the changes as JSON. An invalid file gets 422.", "reload"},
 	{"POST /api/v1/segment/seal", "", "Seals the active segments.", "segment seal"},
