@@ -92,10 +92,10 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 	isSecondScan := false
 	wasIdle := false
 	for nextNotice := firstWaitNotice; ; time.Sleep(pollInterval) {
-		if err := outboxes.update(ctx, c); err != nil {
-			return "", err
-		}
 		st, err := c.status(ctx)
+		if err == nil {
+			err = outboxes.update(ctx, c, &st)
+		}
 		if err != nil {
 			return "", err
 		}

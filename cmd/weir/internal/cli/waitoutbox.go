@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -27,7 +26,10 @@ type outboxWait struct {
 }
 
 // update asks the daemon again, unless it has just done so, or no row is left.
-func (w *outboxWait) update(ctx context.Context, c *adminClient) error {
+func (w *outboxWait) update(ctx context.Context, c *adminClient, st *admin.Status) error {
+	if !slices.ContainsFunc(st.Sources, func(s admin.SourceState) bool { return s.Outbox != nil }) {
+		return nil
+	}
 	var left completion.Rest
 	w.addTo(&left)
 	isDone := !w.askedAt.IsZero() && left.Strict() == completion.Complete
@@ -41,9 +43,6 @@ func (w *outboxWait) update(ctx context.Context, c *adminClient) error {
 	request, _ := json.Marshal(marks) // cannot fail
 	response, err := c.request(ctx, http.MethodPost, "/api/v1/outbox/rest", bytes.NewReader(request))
 	w.askedAt = time.Now()
-	if refusal, ok := errors.AsType[*adminError](err); ok && refusal.isUnknownRoute() {
-		return nil // a daemon of an earlier release
-	}
 	if err != nil {
 		return err
 	}
