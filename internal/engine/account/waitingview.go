@@ -2,6 +2,7 @@ package account
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 
@@ -135,11 +136,14 @@ func (w *Waiting) placeLetters() {
 		return
 	}
 	w.letterChanges = changes
-	for i := range w.shards {
-		w.shards[i].letters = nil
-		w.shards[i].ofLetters = nil
+	places := w.letters.Places()
+	// A spill can have a million letters, and changes all the time. Plain numbers sort several times faster than places,
+	// so each segment gets a number for each letter, with its index in the upper half and its offset in the lower.
+	bySegment := make([]map[uint64][]uint64, len(w.shards))
+	for shard := range bySegment {
+		bySegment[shard] = map[uint64][]uint64{}
 	}
-	for _, p := range w.letters.Places() {
+	for offset, p := range places {
 		if w.ignores(record.Source(p.Source)) {
 			continue
 		}
@@ -147,15 +151,35 @@ func (w *Waiting) placeLetters() {
 		if shard < 0 || shard >= len(w.shards) { // The letter is from another data directory.
 			shard = 0
 		}
-		w.shards[shard].letters = append(w.shards[shard].letters, p)
+		bySegment[shard][p.Segment] = append(bySegment[shard][p.Segment], uint64(p.Index)<<32|uint64(offset))
 	}
-	for i := range w.shards {
-		s := &w.shards[i]
-		slices.SortFunc(s.letters, func(a, b letterindex.Place) int { return comparePlace(a, positionOf(b)) })
-		for _, p := range s.letters {
-			s.ofLetters.Add(tally.Run(positionOf(p), 1))
+	for shard, segments := range bySegment {
+		s := &w.shards[shard]
+		s.letters = s.letters[:0]
+		for _, segment := range slices.Sorted(maps.Keys(segments)) {
+			slices.Sort(segments[segment])
+			for _, number := range segments[segment] {
+				s.letters = append(s.letters, places[uint32(number)])
+			}
+		}
+		if len(s.letters) == 0 {
+			s.letters = nil // The memory of a spill that has ended is freed.
+		}
+		s.ofLetters = rangesOf(s.letters)
+	}
+}
+
+// rangesOf returns the positions of some sorted places.
+func rangesOf(places []letterindex.Place) (set tally.Ranges) {
+	for _, p := range places {
+		one := tally.Run(positionOf(p), 1)
+		if last := len(set) - 1; last >= 0 && !set[last].To.Before(one.From) {
+			set[last].To = one.To
+		} else {
+			set = append(set, one)
 		}
 	}
+	return set
 }
 
 func positionOf(p letterindex.Place) wab.Position {

@@ -511,6 +511,27 @@ func TestAnObjectThatVanishesOrIsDeniedDoesNotBlockTheAdopter(t *testing.T) {
 	}
 }
 
+func TestTheSpilledRecordsOfABusyKeyKeepTheirOrder(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.durability = record.Buffered
+		w.batchRecords = 10 // The window then fills early.
+		w.endpoints[0].latency = time.Second
+		p := w.start()
+		for range 2000 {
+			p.pushOne(0, false)
+		}
+		p.push(orderKeys)
+		time.Sleep(copyTime)
+		if p.engine.Deliveries[0].Undelivered().Spill() == nil {
+			t.Fatal("nothing is spilled")
+		}
+		p.kill()
+		w.locked(func() { w.endpoints[0].latency = time.Millisecond })
+		w.start()
+		w.settle(time.Minute)
+	})
+}
+
 func TestASlowSinkAdoptsAllTheSame(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.orderKey = ""
