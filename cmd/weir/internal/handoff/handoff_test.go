@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -514,8 +515,10 @@ func TestAnObjectThatVanishesOrIsDeniedDoesNotBlockTheAdopter(t *testing.T) {
 func TestTheSpilledRecordsOfABusyKeyKeepTheirOrder(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.durability = record.Buffered
-		w.batchRecords = 10 // The window then fills early.
-		w.endpoints[0].latency = time.Second
+		w.batchRecords = 10
+		w.thresholds = new(threshold.Set)
+		w.thresholds.Values[threshold.WindowBytes] = 32 << 10
+		w.endpoints[0].latency = 200 * time.Millisecond
 		p := w.start()
 		for range 2000 {
 			p.pushOne(0, false)

@@ -113,7 +113,7 @@ func (w *world) startWith(o podOptions) *pod {
 		WAL: wab.Options{
 			Shards: simShards, SegmentBytes: w.segmentBytes, MaxBytes: 1 << 30, Sources: true, Codec: codec,
 		},
-		QueueBytes: cmp.Or(o.queueBytes, 1<<30), Log: log, Unlimited: log,
+		QueueBytes: cmp.Or(o.queueBytes, 1<<30), Thresholds: w.thresholds, Log: log, Unlimited: log,
 		Sinks: func(e *engine.Engine) ([]engine.Sink, error) {
 			table = opening.NewTable(e.Instance(), routes).OnHost(p.volume.host)
 			return p.describeSinks(table), nil

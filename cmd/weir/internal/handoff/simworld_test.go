@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -30,6 +31,7 @@ type world struct {
 	keys         [][]byte
 	orderKey     string
 	batchRecords int
+	thresholds   *threshold.Set
 	padding      string
 	segmentBytes int64
 	durability   record.Durability
