@@ -96,7 +96,8 @@ var testKeys = [][]byte{bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
 func simulate(t *testing.T, seed uint64, history func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{
-			t: t, random: rand.New(rand.NewPCG(seed, 1)), began: time.Now(), records: map[string]*pushed{},
+			t: t, random: rand.New(rand.NewPCG(seed, 1)),
+			began: time.Now(), records: map[string]*pushed{},
 			orderKey: "{.key}", segmentBytes: 64 << 10, durability: record.Durable,
 			bucket: simBucket{
 				objects: map[string]simObject{}, folders: map[string]bool{}, latency: 50 * time.Millisecond, pageEntries: 1000,
