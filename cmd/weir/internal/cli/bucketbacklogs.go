@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,13 +12,12 @@ import (
 
 // This file has what weir drain wait, weir drain discard and weir erase say about the hand-off's bucket.
 
-// listBacklogs makes the status busy until it covers the backlogs that the bucket has now.
-func listBacklogs(ctx context.Context, c *adminClient) error {
-	_, err := c.request(ctx, http.MethodPost, "/api/v1/handoff/list", nil)
-	if refusal, ok := errors.AsType[*adminError](err); ok && refusal.isUnknownRoute() {
-		return nil // a daemon of an earlier release
+// listBacklogs makes the status busy until it covers the backlogs that the bucket has now, and returns that status.
+func listBacklogs(ctx context.Context, c *adminClient) (admin.Status, error) {
+	if _, err := c.request(ctx, http.MethodPost, "/api/v1/handoff/list", nil); err != nil {
+		return admin.Status{}, err
 	}
-	return err
+	return c.status(ctx)
 }
 
 // describeBucketWait says what a wait is for once this weir has no records left, or returns "".

@@ -85,14 +85,17 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 	scanning, endScans := goal.limitScans(ctx)
 	defer endScans()
 	scanErr := scanFiles(scanning, c)
-	if err := listBacklogs(ctx, c); err != nil {
-		return "", err
-	}
 	var outboxes outboxWait
+	hasListed := false
 	isSecondScan := false
 	wasIdle := false
 	for nextNotice := firstWaitNotice; ; time.Sleep(pollInterval) {
 		st, err := c.status(ctx)
+		mustList := err == nil && st.Handoff != nil && !hasListed
+		if mustList {
+			hasListed = true
+			st, err = listBacklogs(ctx, c)
+		}
 		if err == nil {
 			err = outboxes.update(ctx, c, &st)
 		}
