@@ -14,11 +14,11 @@ import (
 // requests, whose headers can identify people, so there only a webhook has them. The headers of an outbox row, which
 // has no position, are its columns. Those leave weir only where a setting names them.
 func showsRequest(o *record.Origin) bool {
-	if o == nil || o.Request == nil || o.NoPosition {
+	if o == nil || o.Request == nil {
 		return false
 	}
-	isForwarded := o.Peer != ""
-	return !isForwarded || o.EventID != ""
+	isOwnRequest := o.Peer == "" && !o.NoPosition
+	return isOwnRequest || o.EventID != ""
 }
 
 // appendRequest appends the members event_id and headers, each after a comma.

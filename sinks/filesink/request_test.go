@@ -29,6 +29,25 @@ func TestAHubWritesOnlyTheHeadersOfWebhooks(t *testing.T) {
 	}
 }
 
+func TestOnlyAWebhookShowsHeadersWithoutAPosition(t *testing.T) {
+	request := &record.Request{Header: http.Header{"Type": {"order"}}}
+	for name, c := range map[string]struct {
+		origin     record.Origin
+		hasHeaders bool
+	}{
+		"a row":              {record.Origin{}, false},
+		"a row at a hub":     {record.Origin{Peer: "edge"}, false},
+		"a webhook at a hub": {record.Origin{Peer: "sender", EventID: "evt_1"}, true},
+	} {
+		c.origin.NoPosition = true
+		c.origin.Request = request
+		line := string(filesink.AppendLine(nil, &record.Record{Origin: &c.origin}, false))
+		if strings.Contains(line, `"headers":{"type":"order"}`) != c.hasHeaders {
+			t.Errorf("%s: %s", name, line)
+		}
+	}
+}
+
 func TestALineHasNoCredentials(t *testing.T) {
 	const (
 		jwt     = "eyJhbGciOiJFUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln"

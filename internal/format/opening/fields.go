@@ -43,7 +43,9 @@ func keepHeadForFields(r *record.Record) {
 		origin = *r.Origin
 	}
 	origin.Request = r.Request
-	if !isRow(r) {
+	// A row has no event id. A peer may also send a webhook without a position, so only this weir's rows are certain.
+	isOwnRow := isRow(r) && origin.Peer == ""
+	if !isOwnRow {
 		origin.EventID = eventID(r.Request.Header, func() []byte { return r.Payload })
 	}
 	r.Origin = &origin

@@ -101,3 +101,22 @@ func TestAForwardedRecordWasFirstStoredByItsEdge(t *testing.T) {
 		}
 	}
 }
+
+// The protocol lets a sender leave out a request's position. At a hub, that must not make it a row of an outbox.
+func TestAForwardedRequestWithoutAPositionKeepsItsEventID(t *testing.T) {
+	request, err := storedhttp.Encode(&storedhttp.Request{
+		Method: http.MethodPost, Target: "/", Header: http.Header{"X-Github-Delivery": {"d"}}, Body: []byte("{}"),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var envelopes uplink.Envelopes
+	head := &uplink.Head{Origin: record.Origin{Kind: record.KindRequest, Peer: "sender"}}
+	r := record.Record{Payload: append(envelopes.Append(nil, &uplink.Record{Head: head}), request...)}
+	if err := NewTable(1, []Route{{Source: "hub", Form: Forwarded}}).ForFields()(&r); err != nil {
+		t.Fatal(err)
+	}
+	if !r.Origin.NoPosition || r.Origin.EventID != "d" {
+		t.Errorf("the origin is %+v", r.Origin)
+	}
+}
