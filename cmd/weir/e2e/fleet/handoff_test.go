@@ -20,6 +20,7 @@ import (
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
 	"github.com/weir-agent/weir/internal/test/memorys3"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // deployment is a fleet of weirs that share a bucket and an endpoint.
@@ -204,6 +205,25 @@ func TestAStopWithoutTheBucketFails(t *testing.T) {
 	p.want(1, "the backlogs in the bucket (list the bucket: ", "drain wait --timeout 1s")
 	p.want(1, "bucket may still hold delivered or dropped records", "erase --yes")
 	p.push("a").wantStop(1, "the hand-off is incomplete", "records_not_copied=1", "records_handed_off=0")
+}
+
+// An adopter stores a record together with its origin, for which one of the maximum size leaves no room.
+func TestAStopFailsIfNoWeirCanAdoptARecord(t *testing.T) {
+	t.Parallel()
+	d, _ := newDeploymentInMemory(t)
+	p := d.newPod(d.config("api")).push("a", strings.Repeat("x", record.MaxBytes), "b")
+	p.awaitCopies()
+	p.wantStop(1, "the hand-off is incomplete", "too large for another weir", "records_handed_off=3")
+
+	// After a restart, weir knows its objects only by their names.
+	p.start(d.config("api"))
+	p.awaitCopies()
+	p.wantStop(1, "too large for another weir")
+
+	d.setDown(false)
+	p.start(d.config("api"))
+	p.want(0, "everything is delivered\n", "drain wait --strict")
+	p.wantStop(0)
 }
 
 func TestADiscardDeletesTheObjects(t *testing.T) {

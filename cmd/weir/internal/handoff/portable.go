@@ -51,6 +51,16 @@ func portable(table *opening.Table, stored []record.Record) ([]uplink.Record, er
 	return records, nil
 }
 
+// exceedsAdoption reports whether enveloped may refuse the records of an object. A large record is always the first.
+func exceedsAdoption(records []uplink.Record) bool {
+	if len(records) == 0 {
+		return false
+	}
+	var envelopes uplink.Envelopes
+	first := &records[0]
+	return envelopes.Size(first)+len(first.Payload) > record.MaxBytes
+}
+
 // enveloped returns the payloads with which the adopter's log stores records.
 func enveloped(records []uplink.Record) ([][]byte, error) {
 	payloads := make([][]byte, len(records))
