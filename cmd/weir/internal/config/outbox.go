@@ -34,6 +34,16 @@ func outboxReader(name string, o *outboxsource.Options) Reader {
 	return r
 }
 
+// outboxHints warns of the default sink, whose file is on a disk that the users of an outbox often do not keep.
+func (c *Config) outboxHints(s *Sink) []string {
+	isOutboxOfSink := func(in Source) bool { return in.outbox() != nil && s.selects(in.Name) }
+	if !s.Unchosen() || !slices.ContainsFunc(c.AllSources(), isOutboxOfSink) {
+		return nil
+	}
+	return []string{"no sink is chosen, so the rows of the outbox count as delivered once they are in " + DefaultFile +
+		" in the data directory: set sink.type or --sink-url"}
+}
+
 // checkOutboxSinks refuses the settings that give records up or reorder them, for each sink of an outbox.
 func (c *Config) checkOutboxSinks(l *setting.Loader) {
 	loaders := l.Parts("sink")

@@ -46,6 +46,20 @@ func TestWhatAnOutboxRefuses(t *testing.T) {
 	}
 }
 
+func TestAnOutboxWithoutAChosenSinkGetsAHint(t *testing.T) {
+	const outbox = "[source.outbox]\nurl = 'postgres://weir@db/app'\ndone = 'delete'\n"
+	for text, want := range map[string]bool{outbox: true, outbox + "[sink]\ntype = 'discard'": false, "": false} {
+		c, err := loadOutbox(t, text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		hints := c.Hints(c.AllSinks()[0])
+		if strings.Contains(fmt.Sprint(hints), "rows of the outbox") != want {
+			t.Errorf("%s\nhas the hints %q", text, hints)
+		}
+	}
+}
+
 func TestAnOutboxTakesAPlatformsURLAndNeverShowsItsPassword(t *testing.T) {
 	const url = "postgresql://u:hush-hush@a:1,b:2/db?schema=app&pgbouncer=true"
 	file := filepath.Join(t.TempDir(), "url")
