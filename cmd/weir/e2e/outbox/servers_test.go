@@ -53,6 +53,29 @@ func TestTheRelayFollowsAFailoverBetweenSeveralHosts(t *testing.T) {
 	}
 }
 
+// Another weir may have delivered newer rows since, so the copies of a removed or renamed source must not be sent.
+func TestTheCopiesOfARemovedSourceAreWithdrawn(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, startCluster(t), "")
+	s.endpoint.AnswerAll(http.StatusServiceUnavailable)
+	s.insert(10, "e", "i")
+	a := s.start(brief)
+	a.await("the copies", func(o admin.Outbox) bool { return o.ReadRows == 10 })
+	s.must(a.Kill())
+	s.endpoint.AnswerAll(http.StatusOK)
+	plain, err := launch.NewWeir(launchtest.Build(t, "cmd/weir"), t.TempDir(), "[sink]\n"+s.app.HTTPSink(""))
+	s.must(err)
+	plain.Data = a.Data
+	plain.Env = []string{"WEIR_DATA_DIR=" + a.Data}
+	defer plain.Close()
+	s.must(plain.Start())
+	_, err = plain.Run(nil, "drain", "wait")
+	s.must(err)
+	s.must(plain.Stop())
+	s.start(brief)
+	s.settleWithoutDuplicates()
+}
+
 // The previous release knows no terms, so it sends the copies that are left. They must be the same records.
 func TestThePreviousReleaseSendsTheCopiesWithTheirIDs(t *testing.T) {
 	t.Parallel()

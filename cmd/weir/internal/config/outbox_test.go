@@ -60,6 +60,25 @@ func TestAnOutboxWithoutAChosenSinkGetsAHint(t *testing.T) {
 	}
 }
 
+// With one number for both, the outbox would withdraw the acked records that the hub has left in the log.
+func TestAnOutboxDoesNotInheritTheRouteOfAHub(t *testing.T) {
+	const source = "[[source]]\nname = 'orders'\n"
+	hub, err := loadOutbox(t, source+"type = 'weida'\n[source.weida]\nlisten = ['127.0.0.1:7443']\npeers = ['e sha256:"+
+		strings.Repeat("1", 64)+"']")
+	if err != nil {
+		t.Fatal(err)
+	}
+	outbox, err := loadOutbox(t, source+"type = 'outbox'\n[source.outbox]\nurl = 'postgres://db/a'\ndone = 'delete'")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var stored Numbers
+	copy(stored[:], hub.Routes())
+	if n := stored.Of(outbox.Routes()[1]); n >= 0 {
+		t.Errorf("the outbox gets the number of %+v", stored[n])
+	}
+}
+
 func TestAnOutboxTakesAPlatformsURLAndNeverShowsItsPassword(t *testing.T) {
 	const url = "postgresql://u:hush-hush@a:1,b:2/db?schema=app&pgbouncer=true"
 	file := filepath.Join(t.TempDir(), "url")

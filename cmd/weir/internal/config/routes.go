@@ -24,6 +24,9 @@ type Route struct {
 	Except string `json:"except,omitempty"`
 	// Form is how the records are stored. The socket's route states none.
 	Form opening.Form `json:"form,omitempty"`
+	// IsOutbox is true if the records are copies of rows, which a start withdraws. A hub's have the same form, so this
+	// keeps an outbox from getting the number of a hub that had its name.
+	IsOutbox bool `json:"outbox,omitempty"`
 }
 
 // Numbers holds the route of each number in the log. An unused number has the zero Route.
@@ -143,7 +146,7 @@ func (c *Config) RoutesOf(in *Source) (routes []Route) {
 	var prefixes []string
 	for _, s := range c.AllSinks() {
 		if s.selects(in.Name) && !in.hasPaths() {
-			return []Route{{Source: in.Name, Form: c.FormOf(in)}}
+			return []Route{{Source: in.Name, Form: c.FormOf(in), IsOutbox: in.Type == intake.Outbox}}
 		} else if s.selects(in.Name) {
 			prefixes = append(prefixes, s.prefixes()...)
 		}
@@ -152,7 +155,7 @@ func (c *Config) RoutesOf(in *Source) (routes []Route) {
 	prefixes = slices.Compact(prefixes)
 	for _, p := range prefixes {
 		under := slices.DeleteFunc(slices.Clone(prefixes), func(q string) bool { return q == p || !isUnder(q, p) })
-		r := Route{in.Name, p, strings.Join(under, " "), c.FormOf(in)}
+		r := Route{Source: in.Name, Path: p, Except: strings.Join(under, " "), Form: c.FormOf(in)}
 		if in.Type != intake.OTLP ||
 			slices.ContainsFunc(otlp.Signals(), func(s otlp.Signal) bool { return r.Has(s.Path) }) {
 			routes = append(routes, r)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
@@ -51,7 +52,19 @@ func (ins *inputs) openSources(cfg config.Config, accepts func(source string) bo
 		}
 	}
 	ins.sources.WatchCertificates(cfg.CertificateFiles())
+	ins.withdrawFormerOutboxes(&cfg)
 	return ins.sources.Open(env, ins.routedSources(cfg))
+}
+
+// withdrawFormerOutboxes keeps the copies of a removed or renamed outbox from being sent. Each of their rows is still
+// in its table, or another weir has delivered it.
+func (ins *inputs) withdrawFormerOutboxes(cfg *config.Config) {
+	present := cfg.Routes()
+	for n, route := range ins.storage.routes {
+		if route.IsOutbox && !slices.Contains(present, route) {
+			ins.storage.engine.Track(tracking.Options{Source: record.Source(n)})
+		}
+	}
 }
 
 // routedSources returns the sources of cfg. They all append to the first shard, which preserves the order of their
