@@ -112,6 +112,14 @@ func path(t *translation, o option) error {
 	return nil
 }
 
+// pathIfMissing is for a name that most drivers ignore, so it must not replace the URL's own database.
+func pathIfMissing(t *translation, o option) error {
+	if strings.Trim(t.path, "/") != "" {
+		return drop(t, o)
+	}
+	return path(t, o)
+}
+
 // schema takes an exact name, as Prisma does.
 func schema(t *translation, o option) error {
 	t.Schema = o.value

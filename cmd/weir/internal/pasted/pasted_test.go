@@ -173,6 +173,7 @@ func TestEachDriversOptionsMeanWhatItsManualSays(t *testing.T) {
 		// Python
 		{"mysql+mysqlconnector://db/a?connection_timeout=20&ssl_disabled=False", my + " connect_timeout=20s"},
 		{"mysql+pymysql://db?db=a&ssl_disabled=true", my + " tls=off"},
+		{"mysql://db/a?db=other", my},
 		{"mysql+pymysql://u@db/a?passwd=p", "mysql url=mysql://u@db/a password_file<p"},
 		{"postgres://db/a?timeout=20", pg + " connect_timeout=20s"},
 		{"clickhouse://db?connect_timeout=2.5&secure=yes", "clickhouse url=clickhouse://db connect_timeout=2.5s tls=true"},

@@ -101,7 +101,8 @@ var dialects = map[string]dialect{
 		form: "mysql://USER:PASSWORD@HOST:3306/DATABASE?ssl-mode=VERIFY_IDENTITY&ssl-ca=CA.pem",
 		options: append([]rule{
 			{"socket unix_socket unixsocket socketpath localsocket", rename("socket")},
-			{"database db", path},
+			{"database", path},
+			{"db", pathIfMissing},
 			{"passwd", password},
 			{"ssl_disabled", tlsDisabled},
 			{"sslverify", tlsIfTrue(tlsVerifyFull)},
