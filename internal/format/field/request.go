@@ -38,5 +38,15 @@ func (t Template) Headers() (names []string) {
 	return names
 }
 
+// RequiredHeaders is like Headers for the fields that have no fallback. It returns the names as they are written.
+func (t Template) RequiredHeaders() (names []string) {
+	for _, r := range t.refs {
+		if r.header != "" && !r.hasFallback {
+			names = append(names, strings.TrimPrefix(r.name, headerPrefix))
+		}
+	}
+	return names
+}
+
 // NeedsRequest reports whether t has a field that only a stored request can give.
 func (t Template) NeedsRequest() bool { return t.Names(eventID) || len(t.Headers()) > 0 }

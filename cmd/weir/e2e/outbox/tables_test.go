@@ -162,6 +162,16 @@ func TestEachRemedyEndsItsProblem(t *testing.T) {
 			s.until("the event", func() bool { return slices.Contains(each(s.endpoint.Accepted(), eventOf), "after1") })
 		}
 	}
+	scenarios["an order key without its column"] = func(s *site) {
+		s.insert(3, "e", "1")
+		s.sql("ALTER TABLE outbox RENAME aggregate TO aggregate_id")
+		a := s.start(settings{Drain: "order_key = '{header.Type}{header.tenant|-}{header.aggregate}'"})
+		o := a.awaitProblem("drain.order_key of sink default has {header.aggregate}")
+		s.wantText(o.Problem, "id, aggregate_id, type, created_at")
+		s.wantEqual("requests despite the problem", len(s.endpoint.Begun()), 0)
+		s.sql("ALTER TABLE outbox RENAME aggregate_id TO aggregate")
+		s.settleWithoutDuplicates()
+	}
 	scenarios["no index"] = func(s *site) {
 		s.sql("ALTER TABLE outbox ADD sent_at timestamptz; GRANT UPDATE ON outbox TO relay")
 		a := s.start(settings{Source: "done = 'sent_at'"})

@@ -44,6 +44,19 @@ func (c *Config) outboxHints(s *Sink) []string {
 		" in the data directory: set sink.type or --sink-url"}
 }
 
+// OrderColumns returns the columns that an outbox source must have for the order keys of its sinks.
+func (c *Config) OrderColumns(source string) (all []outboxsource.OrderColumn) {
+	for _, s := range c.AllSinks() {
+		if !s.selects(source) {
+			continue
+		}
+		for _, name := range c.orderKeyOf(s).RequiredHeaders() {
+			all = append(all, outboxsource.OrderColumn{Name: name, Sink: s.Name, Setting: s.drainKey("order_key")})
+		}
+	}
+	return all
+}
+
 // checkOutboxSinks refuses the settings that give records up or reorder them, for each sink of an outbox.
 func (c *Config) checkOutboxSinks(l *setting.Loader) {
 	loaders := l.Parts("sink")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/engine/tracking"
 	"github.com/weir-agent/weir/internal/format/opening"
@@ -85,6 +86,10 @@ func (ins *inputs) routedSources(cfg config.Config) (all []intake.Source) {
 		s.Sinks = sinksByPath(&cfg, routes)
 		s.Track = func() *tracking.Source {
 			return ins.storage.engine.Track(tracking.Options{Source: record.Source(ins.storage.routes.Of(routes[0]))})
+		}
+		s.OrderColumns = func() []outboxsource.OrderColumn {
+			present := ins.sinks.settings.config()
+			return present.OrderColumns(in.Name)
 		}
 		all = append(all, s)
 	}

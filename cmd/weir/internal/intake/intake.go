@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
 	"github.com/weir-agent/weir/internal/engine/tracking"
 	"github.com/weir-agent/weir/internal/format/opening"
@@ -45,6 +46,8 @@ type Source struct {
 	Sinks func(path string) []string
 	// Track makes the records of a source without paths disposable copies. It may be called once.
 	Track func() *tracking.Source
+	// OrderColumns implements outboxsource.Host.OrderColumns.
+	OrderColumns func() []outboxsource.OrderColumn
 }
 
 // Log is what the sources need of the write-ahead log.

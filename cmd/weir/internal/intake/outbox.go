@@ -17,6 +17,7 @@ func openOutbox(h host, o outboxsource.Options) (opened, error) {
 	i := h.intake
 	s, err := outboxsource.New(o, outboxsource.Host{
 		Name: h.Name, Hostname: i.Hostname, Copies: h.Track(), Logger: i.Logger, StopTimeout: i.StopTimeout,
+		OrderColumns: h.OrderColumns,
 	})
 	if err != nil {
 		return opened{}, err

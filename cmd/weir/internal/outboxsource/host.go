@@ -15,4 +15,12 @@ type Host struct {
 	Logger         *slog.Logger
 	// StopTimeout returns how long a stop may take.
 	StopTimeout func() time.Duration
+	// OrderColumns returns what the order keys of the source's sinks need. A reload can change that.
+	OrderColumns func() []OrderColumn
+}
+
+// OrderColumn is a column that the order key of a sink reads, as {header.Name} without a fallback.
+type OrderColumn struct {
+	Name          string
+	Sink, Setting string
 }

@@ -92,7 +92,7 @@ func whyUnsendable(t *table, size, body []byte) string {
 // setFields leaves out the values that no header can hold. If they are too long together, it leaves out the longest.
 func (e *encoder) setFields(t *table, values [][]byte) {
 	clear(e.header)
-	if t.body.Base == "json" || t.body.Base == "jsonb" {
+	if t.hasJSONBody() {
 		e.header["Content-Type"] = []string{"application/json"}
 	}
 	texts := make([]string, len(values))

@@ -106,6 +106,9 @@ func (r *relay) inspect(ctx context.Context) error {
 	switch {
 	case err == nil:
 		t, p = newTable(r.o, c)
+		if p == nil {
+			p = t.checkOrderColumns(r.o, r.host.OrderColumns())
+		}
 	case hasCode(err, insufficientPrivilege) && len(schemasOf(r.o)) > 0:
 		p = r.schemaProblem()
 	case hasCode(err, lockNotAvailable) && r.table != nil: // a migration must not cost the lease

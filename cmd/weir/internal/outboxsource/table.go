@@ -130,6 +130,9 @@ func (t *table) chooseColumns(o *Options, r *relation) *problem {
 	switch {
 	case t.order == nil:
 		return lacks("order_by", o.OrderBy, identityColumn)
+	case o.OrderBy == "" && !t.key.isInteger() && r.column("seq") != nil:
+		return newProblem("", "the primary key of %s is no integer, so it gives no order. Set source.outbox.order_by to "+
+			`a column that does, such as "seq", and restart weir`, table)
 	case o.OrderBy == "" && !t.key.isInteger():
 		return newProblem(add("seq", identityColumn), "the primary key of %s is no integer, so it gives no order. Set "+
 			`source.outbox.order_by to a column that does, such as "seq" after you have added it`, table)
@@ -214,6 +217,28 @@ func (t *table) chooseFields(r *relation) {
 			"those that a sink needs (docs/reference/outbox.md)", strings.Join(omitted[:min(len(omitted), 10)], ", ")))
 	}
 }
+
+// checkOrderColumns refuses an order key that no row can fill in, because such rows would be sent in any order.
+func (t *table) checkOrderColumns(o *Options, needed []OrderColumn) *problem {
+	for _, c := range needed {
+		header := textproto.CanonicalMIMEHeaderKey(c.Name)
+		isColumn := slices.ContainsFunc(t.fields, func(f field) bool { return f.header == header })
+		isOwnHeader := header == "Content-Type" && t.hasJSONBody()
+		if isColumn || isOwnHeader {
+			continue
+		}
+		var columns []string
+		for _, f := range t.fields {
+			columns = append(columns, f.column)
+		}
+		return newProblem("", "%s of sink %s has {header.%s}, which no column of %s provides, so events would arrive "+
+			"out of order. Name one of these columns there, and run weir reload: %s", c.Setting, c.Sink, c.Name,
+			shownTable(o.Table), strings.Join(columns, ", "))
+	}
+	return nil
+}
+
+func (t *table) hasJSONBody() bool { return t.body.Base == "json" || t.body.Base == "jsonb" }
 
 // reviewOrder notes what can reorder the rows, or make a poll slow.
 func (t *table) reviewOrder(o *Options) {

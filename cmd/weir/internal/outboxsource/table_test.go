@@ -84,3 +84,13 @@ func TestTextStaysTextInSQL(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestAColumnThatExistsIsNotAdvisedAgain(t *testing.T) {
+	c := usualCatalog()
+	c.Outbox.column("id").Base = "uuid"
+	c.Outbox.Columns = append(c.Outbox.Columns, column{Name: "seq", Base: "bigint"})
+	_, p := newTable(usualOptions(), c)
+	if p == nil || p.remedy != "" || !strings.Contains(p.text, `"seq", and restart weir`) {
+		t.Errorf("the problem is %v", p)
+	}
+}
