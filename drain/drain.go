@@ -213,7 +213,7 @@ func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, e
 	if err != nil || d.room.Store.Stats().Of(deadletter.Spilled).Letters == 0 {
 		return records, err
 	}
-	letters, err := d.retries.Discard(ctx, d.shards, d.cuts(keepBytes, records > 0))
+	letters, err := d.retries.Discard(ctx, d.shards, d.cuts(keepBytes, records > 0), d.sender.Reread())
 	for shard, n := range letters {
 		retryMeter{d.retryWorker.meter, d.shards}.meterOf(shard).update(func(st *ShardStats) { st.Discarded += n })
 		records += n
@@ -266,7 +266,7 @@ func (d *Drain) discardInLog(ctx context.Context, keepBytes int64) (records uint
 		to := w.log.Newest(int64(share*float64(keepBytes)), stats[i].Committed)
 		var discarded uint64
 		var failed error
-		discard := func() { discarded, failed = w.discard(to) }
+		discard := func() { discarded, failed = w.discard(to, d.sender.Reread()) }
 		if canceled := w.policy.BetweenSessions(ctx, discard); canceled != nil {
 			return records, errors.Join(err, canceled)
 		}

@@ -28,9 +28,9 @@ func (w *shardWorker) run(ctx context.Context) error {
 }
 
 // discard gives up the records before a position, and returns their number. No session may be running.
-func (w *shardWorker) discard(to wab.Position) (records uint64, err error) {
+func (w *shardWorker) discard(to wab.Position, reread []record.Source) (records uint64, err error) {
 	// They are counted before the cursor moves, so that no status shows an empty backlog without them.
-	err = w.log.Discard(to, func(discarded, skipped uint64) {
+	err = w.log.Discard(to, reread, func(discarded, skipped uint64) {
 		records = discarded
 		w.meter.update(func(st *ShardStats) {
 			st.Discarded += discarded

@@ -149,6 +149,10 @@ func TestADiscardEndsTheTermUnlessItFinishesTheCopies(t *testing.T) {
 			if hasEnded == finishes || (len(finished) == 2) != finishes {
 				w.t.Errorf("FinishesGivenUp is %t, the error %v, and %v are finished", finishes, r.term.Err(), finished)
 			}
+			b := w.balanceOf(w.engine.Deliveries[0])
+			if b.GivenUp+b.Withdrawn != 2 || (b.GivenUp == 2) != finishes || b.Unknown != 0 {
+				w.t.Errorf("FinishesGivenUp is %t, and the balance is %+v", finishes, b)
+			}
 		})
 	}
 }

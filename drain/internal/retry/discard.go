@@ -28,13 +28,14 @@ func (c Cut) spares(l *deadletter.Letter) bool {
 }
 
 // Discard gives up the oldest spilled letters of each shard, and returns their number by shard. The worker notices
-// that they are gone, as after a drop.
-func (q *Queue) Discard(ctx context.Context, shards Shards, cuts map[int]Cut) (map[int]uint64, error) {
+// that they are gone, as after a drop. It leaves the letters of the sources in reread, which would only be stored again.
+func (q *Queue) Discard(ctx context.Context, shards Shards, cuts map[int]Cut, reread []record.Source,
+) (map[int]uint64, error) {
 	d := &discarder{ctx: ctx, queue: q, shards: shards, discarded: map[int]uint64{}}
 	var unread error
 	for letter, err := range q.store.InLogOrder(deadletter.Spilled) {
 		unread = cmp.Or(unread, err)
-		if err != nil || cuts[letter.Shard].spares(&letter) {
+		if err != nil || cuts[letter.Shard].spares(&letter) || slices.Contains(reread, letter.Source) {
 			continue
 		}
 		if err := d.offer(&letter, cuts[letter.Shard]); err != nil {

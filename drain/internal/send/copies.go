@@ -20,6 +20,14 @@ func (s *Sender) Withdrawn(records []record.Record) []bool {
 	return s.Copies.Withdrawn(records)
 }
 
+// Reread returns the sources that store their originals again after a discard.
+func (s *Sender) Reread() []record.Source {
+	if s.Copies == nil {
+		return nil
+	}
+	return s.Copies.Reread()
+}
+
 // IsWithdrawn is like Withdrawn for one record.
 func (s *Sender) IsWithdrawn(r *record.Record) bool {
 	return s.Copies != nil && s.Copies.IsWithdrawn(r)

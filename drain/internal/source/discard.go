@@ -2,9 +2,11 @@ package source
 
 import (
 	"math"
+	"slices"
 
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Newest returns the position after which about that many bytes follow. It is not after end.
@@ -25,8 +27,9 @@ func (l *Log) Newest(bytes int64, end wab.Position) wab.Position {
 }
 
 // Discard moves the cursor forward to a position, and saves it. No Batcher may be running. Before the cursor moves,
-// count gets the records that are given up, and those that the sink did not need.
-func (l *Log) Discard(to wab.Position, count func(discarded, skipped uint64)) error {
+// count gets the records that are given up, and those that the sink did not need. The records of the sources
+// in reread are neither, because they are copies whose originals stay.
+func (l *Log) Discard(to wab.Position, reread []record.Source, count func(discarded, skipped uint64)) error {
 	at, _ := l.shard.Cursor()
 	if !at.Before(to) {
 		return nil
@@ -34,26 +37,32 @@ func (l *Log) Discard(to wab.Position, count func(discarded, skipped uint64)) er
 	acked := tally.Union(l.shard.Finished())
 	unacked := tally.Ranges{{From: at, To: to}}.Without(acked)
 	holes := l.Layout().Within(unacked)
-	skipped := l.others(holes)
-	discarded := uint64(holes.Count()) - skipped
+	skipped, copies := l.classify(holes, reread)
+	discarded := uint64(holes.Count()) - skipped - copies.Count()
 	count(discarded, skipped)
 
 	l.oldBoundaries = nil
-	outcome := tally.Outcome{Kind: tally.Discarded, Records: discarded, Ranges: unacked}
+	outcome := tally.Outcome{Kind: tally.Discarded, Records: discarded, Ranges: unacked, Copies: copies}
 	l.Confirm(Checkpoint{Cursor: to, Acked: acked.After(to), Outcomes: []tally.Outcome{outcome}})
 	return l.SaveCursor()
 }
 
-// others counts the records that the sink does not need. Those that cannot be read are left out.
-func (l *Log) others(among Layout) (n uint64) {
+// classify counts the records that the sink does not need, and finds those of the sources in reread. Records that
+// cannot be read are left out.
+func (l *Log) classify(among Layout, reread []record.Source) (others uint64, copies tally.Ranges) {
 	for _, r := range among {
 		reader := l.reader(r.From)
-		for more := !l.config.Sources.All() || reader.shard != nil; more; {
+		for more := !l.config.Sources.All() || reader.shard != nil || len(reread) > 0; more; {
 			records, err := reader.Next(nil, l.config.Router.Batch.Records, l.config.Router.Batch.Bytes, r.To)
 			more = err == nil && len(records) > 0
+			for i, span := range spansOf(records, reader.Position()) {
+				if slices.Contains(reread, records[i].Source) {
+					copies.Add(tally.Run(span.From, 1))
+				}
+			}
 		}
-		n += reader.Others()
+		others += reader.Others()
 		reader.Close() // read-only
 	}
-	return n
+	return others, copies
 }

@@ -42,6 +42,8 @@ type Copies interface {
 	Withdrawn(records []record.Record) []bool
 	// IsWithdrawn is like Withdrawn for one record, which need not be a copy.
 	IsWithdrawn(r *record.Record) bool
+	// Reread returns the sources that store their originals again after a discard, which so loses nothing of theirs.
+	Reread() []record.Source
 	// Sending comes before a call to the sink, and may block until ctx is done. If it returns nil, the call must not be
 	// made. Otherwise the caller passes the outcomes to ended, or nil if there are no valid ones.
 	Sending(ctx context.Context, records []record.Record) (ended func([]sinks.Outcome))

@@ -54,6 +54,7 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 	for _, o := range outcomes {
 		spans := o.Ranges
 		if o.Kind == tally.Discarded {
+			s.withdrawLocked(o.Copies)
 			o = s.discardedLocked(o)
 		}
 		if o.Kind == tally.Accepted && o.Records > 0 {
@@ -72,6 +73,20 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 	if len(s.overlaps) > 0 { // a damaged record is finished without an outcome
 		s.endOverlapsLocked(s.finishedLocked())
 	}
+}
+
+// withdrawLocked counts the copies among the records of a discard.
+func (s *Shard) withdrawLocked(copies tally.Ranges) {
+	if len(copies) == 0 {
+		return
+	}
+	o := tally.Outcome{Kind: tally.Withdrawn, Records: copies.Count(), Ranges: copies}
+	s.scanned.finished += o.Records
+	s.settleEarlyLocked(o)
+	o = s.spareOverlapsLocked(o)
+	o.Ranges = nil // the discard's span covers them, and many small spans would make the tally forget it
+	s.addLocked(o)
+	s.endOverlapsLocked(copies)
 }
 
 // discardedLocked completes the outcome of a discard, for which the drain counts positions and not records.

@@ -42,6 +42,16 @@ func (s *Sink) Among(records []record.Record) bool {
 	return false
 }
 
+// Reread returns the sources of this sink that store their originals again after a discard.
+func (s *Sink) Reread() (sources []record.Source) {
+	for _, source := range s.tracker.sources {
+		if !source.opts.FinishesGivenUp && s.sources.Has(source.opts.Source) {
+			sources = append(sources, source.opts.Source)
+		}
+	}
+	return sources
+}
+
 // Withdrawn says for each record whether it is a copy that must not be sent.
 func (s *Sink) Withdrawn(records []record.Record) []bool {
 	now := time.Now()

@@ -66,6 +66,8 @@ type Outcome struct {
 	Kind    Kind
 	Records uint64
 	Ranges  []cursorfile.Range
+	// Copies is the part of a discard's Ranges that counts as withdrawn, and not in Records.
+	Copies Ranges
 }
 
 // Span is a range of records that did not take the usual way.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -41,18 +42,19 @@ func newDrainDiscard(s streams) *cobra.Command {
 		if i < 0 {
 			return command.Usage(fmt.Errorf("--sink-name: %q is not one of the sinks that weir status lists", *sink))
 		}
+		rows := describeKeptRows(&st, &st.Sinks[i])
 		if !*yes {
 			records := st.Sinks[i].Balance.Waiting
 			if st.Sinks[i].Balance.Since.IsZero() { // a daemon of an earlier release
 				records = st.Sinks[i].BacklogRecords
 			}
-			return command.Usage(fmt.Errorf("sink %s would never get its backlog of %s: pass --yes to confirm",
-				st.Sinks[i].Name, units.Count(records, "record")))
+			return command.Usage(fmt.Errorf("sink %s would never get its backlog of %s: pass --yes to confirm%s",
+				st.Sinks[i].Name, units.Count(records, "record"), strings.TrimSuffix("\n"+rows, "\n")))
 		}
 		c.http.Timeout = 0 // for a sink with sources, the daemon reads the backlog to count its records
 		body, err := c.request(ctx, http.MethodPost, "/api/v1/drain/discard?sink="+url.QueryEscape(st.Sinks[i].Name), nil)
 		if err == nil {
-			_, err = s.out.Write(body)
+			_, err = fmt.Fprint(s.out, string(body), rows)
 		}
 		if err != nil || st.Handoff == nil {
 			return err
@@ -65,4 +67,16 @@ func newDrainDiscard(s streams) *cobra.Command {
 		return nil
 	})
 	return cmd
+}
+
+// describeKeptRows returns a line for each outbox of a sink.
+func describeKeptRows(st *admin.Status, sink *admin.SinkState) (lines string) {
+	for _, source := range st.Sources {
+		getsSource := len(sink.Sources) == 0 || slices.Contains(sink.Sources, source.Name)
+		if source.Outbox != nil && getsSource {
+			lines += fmt.Sprintf("outbox rows are not discarded: they stay in the table %q, and will still be delivered. "+
+				"To get rid of them, delete them there, or mark them as sent\n", source.Outbox.Table)
+		}
+	}
+	return lines
 }
