@@ -123,6 +123,9 @@ type Opener struct {
 // Opener returns an opener for the log's records and dead letters.
 func (t *Table) Opener() *Opener { return &Opener{table: t} }
 
+// SourceName returns the name of the source that has stored the records with that number in this log.
+func (o *Opener) SourceName(source record.Source) string { return o.table.routes[source].origin.Source }
+
 // Restore turns r into the record that the first weir acked, with its Origin, coordinate, id and time. A request
 // stays encoded; see OpenRequest. After an error, r is unchanged.
 func (o *Opener) Restore(r *record.Record) error {

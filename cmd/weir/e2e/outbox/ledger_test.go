@@ -3,9 +3,12 @@
 package outbox
 
 import (
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
@@ -190,6 +193,41 @@ func TestRowsThatFail(t *testing.T) {
 			a.run("drain", "discard", "--yes")
 			s.endpoint.AnswerAll(http.StatusOK)
 			s.settleWithoutDuplicates()
+			a.run("drain", "wait", "--strict")
+		},
+		"a discard at a paused sink loses only the other records": func(s *site) {
+			a := s.start(settings{})
+			a.run("drain", "pause")
+			for round := range 4 {
+				s.insert(25, fmt.Sprint("e", round, "-"), "i % 20")
+				a.await("the copies", func(o admin.Outbox) bool { return o.OpenRows == 25*(round+1) })
+				_, err := a.Run([]byte(strings.Repeat("{}\n", 10)), "push")
+				s.must(err)
+			}
+			const stay = `they stay in the table "outbox"`
+			s.wantText(a.fail("drain", "discard"), stay)
+			s.wantText("\n"+a.run("drain", "discard", "--yes"), "\n40 records discarded\n", stay)
+			b := a.status().Sinks[0].Balance
+			s.wantEqual("given up, withdrawn and unknown", []int64{b.GivenUp, b.Withdrawn, b.Unknown}, "[40 100 0]")
+			a.run("drain", "resume")
+			s.settleWithoutDuplicates()
+		},
+		"a dead row is shown, requeued and dropped by its own id": func(s *site) {
+			s.sql("INSERT INTO outbox (aggregate) VALUES ('ada')")
+			a := s.start(settings{})
+			a.awaitDead(1)
+			var letter struct{ Origin struct{ ID string } }
+			s.must(json.Unmarshal([]byte(a.run("deadletter", "list", "--json")), &letter))
+			id := letter.Origin.ID
+			short := strings.TrimPrefix(id, "sha256:")[:12]
+			s.wantText(a.run("where", short), id)
+			s.wantText(a.run("deadletter", "show", short), id)
+			s.wantText(a.run("deadletter", "requeue", id), "1 record requeued")
+			s.until("the dead letter", func() bool { return a.status().Sinks[0].Balance.Dead == 1 })
+			const deletes = "1 outbox row: weir deletes a dropped row from its table"
+			s.wantText(a.fail("deadletter", "drop", short), deletes)
+			s.wantText(a.run("deadletter", "drop", "--yes", id), "1 dead letter dropped", deletes)
+			s.awaitRows(0)
 		},
 		"a body that is NULL, empty or too large is a dead letter at every sink": func(s *site) {
 			s.sql(`ALTER TABLE outbox ALTER payload TYPE text;

@@ -35,6 +35,10 @@ type LetterResult struct {
 	// Parked counts the selected records that are parked or requeued, and Spared those that a drop left out.
 	Parked int `json:"parked,omitempty"`
 	Spared int `json:"spared,omitempty"`
+	// OutboxRows counts the letters of a drop that are copies of outbox rows, and HandedOff the others, if the hand-off
+	// covers them.
+	OutboxRows int `json:"outbox_rows,omitempty"`
+	HandedOff  int `json:"handed_off,omitempty"`
 	// LeftOut counts, by sink, the requeued records of a removed sink that it does not get. It keeps an order and has
 	// had them, so they would arrive after later records of their keys.
 	LeftOut map[string]int `json:"left_out,omitempty"`
@@ -76,12 +80,15 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 		unknown, unreadable = findEventsIn(stores, opener, unknown, ids)
 		errs = append(errs, unreadable)
 	}
-	for _, u := range unknown {
+	for _, u := range findOwnIDsIn(stores, opener, unknown, ids) {
 		errs = append(errs, u.err)
 	}
 	for i, s := range stores {
 		chunks, err := s.selectLetters(ids[i], change.All, verb == "requeue" || change.IncludeParked, &res)
 		errs = append(errs, err)
+		if verb != "requeue" {
+			s.countOriginals(chunks, opener, &res)
+		}
 		do := s.Requeue
 		switch verb {
 		case PreviewDrop:
@@ -154,6 +161,27 @@ func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *L
 		ids = append(ids, letter.ID)
 	}
 	return slices.AppendSeq(chunks, slices.Chunk(ids, changeChunk)), unreadable
+}
+
+// countOriginals counts the letters whose records are also in a table or a bucket. It must precede the drop.
+func (s LetterStore) countOriginals(chunks [][]record.ID, opener *opening.Opener, res *LetterResult) {
+	isRow := func(id record.ID) bool {
+		if len(s.Outboxes) == 0 || opener == nil {
+			return false
+		}
+		letter, err := s.Get(id) // the drop reports a failure
+		return err == nil && slices.Contains(s.Outboxes, opener.SourceName(letter.Source))
+	}
+	for _, ids := range chunks {
+		for _, id := range ids {
+			switch {
+			case isRow(id):
+				res.OutboxRows++
+			case s.HandsOff:
+				res.HandedOff++
+			}
+		}
+	}
 }
 
 // countLeftOut must precede the requeue, after which the daemon takes the letters away.

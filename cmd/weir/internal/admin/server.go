@@ -77,6 +77,9 @@ type LetterStore struct {
 	*deadletter.Store
 	// Removed is set if the sink is no longer configured. Its letters are selected only by its name.
 	Removed bool
+	// Outboxes names the outbox sources, and HandsOff says whether the hand-off copies this sink's letters.
+	Outboxes []string
+	HandsOff bool
 	// Dropping, if not nil, is called before letters are dropped.
 	Dropping func([]record.Coordinate) error
 	// Rewinds, if not nil, returns a function that names the sinks from which a requeued letter is kept at present.

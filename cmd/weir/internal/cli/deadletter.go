@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -88,7 +89,7 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 			return nil, errors.Join(err, l.close())
 		}
 		l.stores = append(l.stores, admin.LetterStore{
-			Sink: name, Store: store,
+			Sink: name, Store: store, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn() && cfg.HasSink(name),
 			Dropping: func(letters []record.Coordinate) error { return countDropped(cfg.WAB.Dir, name, letters) },
 		})
 	}
@@ -253,6 +254,27 @@ func newDeadletterShow(s streams) *cobra.Command {
 	return cmd
 }
 
+// showOwnID prints the letters of the record that has an id of its own. If there is none, it returns missing.
+func (l *letters) showOwnID(out io.Writer, text string, form payloadForm, missing error) error {
+	ids := make([][]record.ID, len(l.stores))
+	isFound, err := admin.FindOwnIDs(l.stores, l.opener, text).AddTo(ids, text)
+	if !isFound {
+		return cmp.Or(err, missing)
+	}
+	for i, store := range l.stores {
+		for _, id := range ids[i] {
+			letter, err := store.Get(id)
+			if err != nil {
+				return err
+			}
+			if err := l.printLetter(out, letter, form); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // showEvent prints the letters of a webhook. missing says why its id is not that of a record.
 func (l *letters) showEvent(out io.Writer, event string, form payloadForm, missing error) error {
 	var unreadable error
@@ -272,7 +294,7 @@ func (l *letters) showEvent(out io.Writer, event string, form payloadForm, missi
 		}
 	}
 	if shown == 0 && missing != nil {
-		return errors.Join(admin.NoSuchEvent(missing), unreadable)
+		return l.showOwnID(out, event, form, errors.Join(admin.NoSuchEvent(missing), unreadable))
 	}
 	return unreadable
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -85,6 +86,9 @@ func newDeadletterDrop(s streams) *cobra.Command {
 		}
 		res, err := changeLetters(cmd.Context(), cfg, "drop", c)
 		fmt.Fprintf(s.out, "%s dropped%s\n", describeDropped(res), describeSpared(res))
+		for _, note := range describeOriginals(res, hasDaemon(cfg.Admin.Socket)) {
+			fmt.Fprintln(s.out, note)
+		}
 		return err
 	})
 	return cmd
@@ -96,8 +100,44 @@ func previewDrop(ctx context.Context, cfg config.Config, change admin.LetterChan
 	if err != nil {
 		return fmt.Errorf("drop deletes records permanently: pass --yes to confirm. They could not be counted: %w", err)
 	}
-	return fmt.Errorf("drop would permanently delete %s%s: pass --yes to confirm", describeDropped(res),
+	question := fmt.Sprintf("drop would permanently delete %s%s: pass --yes to confirm", describeDropped(res),
 		describeSpared(res))
+	notes := describeOriginals(res, hasDaemon(cfg.Admin.Socket))
+	return errors.New(strings.Join(append([]string{question}, notes...), "\n"))
+}
+
+// describeOriginals says what a drop does to the tables and the bucket that have its records too.
+func describeOriginals(res admin.LetterResult, isRunning bool) (notes []string) {
+	rows := "this includes " + units.Count(res.OutboxRows, "outbox row") + ": "
+	switch {
+	case res.OutboxRows == 0:
+	case isRunning:
+		notes = append(notes, rows+"weir deletes a dropped row from its table, or marks it as sent, as soon as no "+
+			"other sink waits for it")
+	default:
+		notes = append(notes, rows+"weir is not running, so such a row stays in its table, and will be read again. To "+
+			"get rid of it, delete it there")
+	}
+	switch {
+	case res.HandedOff == 0:
+	case isRunning:
+		notes = append(notes, "weir also deletes a dropped record's copy in the hand-off's bucket, so no other weir "+
+			"will deliver it")
+	default:
+		notes = append(notes, "weir is not running, so the copies in the hand-off's bucket stay for now, and another "+
+			"weir may deliver them")
+	}
+	return notes
+}
+
+// hasDaemon reports whether a daemon has the admin socket.
+func hasDaemon(socket string) bool {
+	conn, err := net.DialTimeout("unix", socket, adminTimeout)
+	if err != nil {
+		return false
+	}
+	_ = conn.Close() // nothing was sent
+	return true
 }
 
 func describeDropped(res admin.LetterResult) string {
@@ -124,8 +164,7 @@ func dropsParked(ctx context.Context, cfg config.Config) bool {
 // changeLetters sends the change to the daemon, or applies it directly if no daemon is running.
 func changeLetters(ctx context.Context, cfg config.Config, verb string, change admin.LetterChange,
 ) (res admin.LetterResult, err error) {
-	if conn, down := net.DialTimeout("unix", cfg.Admin.Socket, adminTimeout); down == nil {
-		_ = conn.Close() // nothing was sent
+	if hasDaemon(cfg.Admin.Socket) {
 		res, err = changeInDaemon(ctx, cfg.Admin.Socket, verb, change)
 	} else {
 		res, err = changeOnDisk(ctx, cfg, verb, change)

@@ -44,6 +44,16 @@ func (c *Config) outboxHints(s *Sink) []string {
 		" in the data directory: set sink.type or --sink-url"}
 }
 
+// Outboxes returns the names of the outbox sources.
+func (c *Config) Outboxes() (names []string) {
+	for _, in := range c.AllSources() {
+		if in.outbox() != nil {
+			names = append(names, in.Name)
+		}
+	}
+	return names
+}
+
 // OrderColumns returns the columns that an outbox source must have for the order keys of its sinks.
 func (c *Config) OrderColumns(source string) (all []outboxsource.OrderColumn) {
 	for _, s := range c.AllSinks() {

@@ -198,6 +198,7 @@ func (set *sinkSet) pause(sink string, yes bool) bool {
 
 // letters returns the dead letters of each sink, with those of removed sinks first.
 func (set *sinkSet) letters() (all []admin.LetterStore) {
+	cfg := set.settings.config()
 	for _, q := range set.removed {
 		all = append(all, admin.LetterStore{
 			Sink: q.Name, Store: q.Letters, Removed: true, Rewinds: set.storage.engine.Rewinds,
@@ -208,7 +209,9 @@ func (set *sinkSet) letters() (all []admin.LetterStore) {
 			v.NoteDropping(set.settings.config().WAB.Dir, letters)
 			return nil
 		}
-		all = append(all, admin.LetterStore{Sink: v.Name, Store: v.Letters, Dropping: dropping})
+		all = append(all, admin.LetterStore{
+			Sink: v.Name, Store: v.Letters, Dropping: dropping, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn(),
+		})
 	}
 	return all
 }
