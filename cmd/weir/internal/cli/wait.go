@@ -89,6 +89,7 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 	hasListed := false
 	isSecondScan := false
 	wasIdle := false
+	waitedFor := "" // at the last look, if the daemon has a bucket or a table
 	for nextNotice := firstWaitNotice; ; time.Sleep(pollInterval) {
 		st, err := c.status(ctx)
 		mustList := err == nil && st.Handoff != nil && !hasListed
@@ -98,6 +99,9 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 		}
 		if err == nil {
 			err = outboxes.update(ctx, c, &st)
+		}
+		if ctx.Err() != nil && waitedFor != "" {
+			return "", fmt.Errorf("interrupted while waiting for %s: see weir status", waitedFor)
 		}
 		if err != nil {
 			return "", err
@@ -109,6 +113,9 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 		rest := completion.Of(&st)
 		outboxes.addTo(&rest)
 		waitsFor := cmp.Or(outboxes.describe(), describeBucketWait(&st), describeUndelivered(&st))
+		if hasBucketOrTable(&st) {
+			waitedFor = waitsFor
+		}
 		looksDone := rest.Lenient() == completion.Complete && !rest.Unknown && !rest.CannotStore
 		if scanErr != nil && looksDone && !isSecondScan {
 			// The source may only have waited for a disk, which has come back since.
@@ -142,6 +149,9 @@ func awaitDelivery(ctx context.Context, c *adminClient, goal waitGoal, progress 
 			waitsElsewhere := rest.HasRows || describeBucketWait(&st) != ""
 			if waitsElsewhere && st.BacklogRecords == 0 {
 				fmt.Fprintln(progress.out, "still waiting for", waitsFor)
+			}
+			if goal.strict && rest.Parked > 0 && st.BacklogRecords == 0 && hasBucketOrTable(&st) {
+				printParkedNotice(progress.out, rest.Parked)
 			}
 		}
 		progress.show("waiting for " + waitsFor)
@@ -269,4 +279,18 @@ func printWaitNotice(w io.Writer, st *admin.Status) {
 			fmt.Fprintf(w, "still waiting for %s: %s\n", describeUndelivered(st), c.String())
 		}
 	}
+}
+
+func hasBucketOrTable(st *admin.Status) bool {
+	hasOutbox := slices.ContainsFunc(st.Sources, func(s admin.SourceState) bool { return s.Outbox != nil })
+	return hasOutbox || st.Handoff != nil
+}
+
+// printParkedNotice explains a strict wait that may never end. Each adopter and each term tries a dead letter again,
+// which parks it, and it becomes dead only if the endpoint accepts other records meanwhile.
+func printParkedNotice(w io.Writer, parked int64) {
+	fmt.Fprintf(w, "still waiting for %s, which weir may retry for ever if no other records arrive. Limit the wait "+
+		"with --timeout. For the reasons, run: weir deadletter list. Fix the cause, or delete all parked and dead "+
+		"records permanently with: weir deadletter drop --all --include-parked --yes\n",
+		units.Count(parked, "parked record"))
 }
