@@ -18,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/locate"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -60,7 +61,7 @@ func newWhere(s streams) *cobra.Command {
 		if err != nil {
 			return askForConfig(cmd, err)
 		}
-		return printFound(s, found, o.asJSON)
+		return printFound(s, found, o.asJSON, describeOtherPlaces(&cfg))
 	}
 	return cmd
 }
@@ -153,7 +154,24 @@ func whyWaiting(st *admin.Status, sink string) string {
 	return ""
 }
 
-func printFound(s streams, found locate.Result, asJSON bool) error {
+// describeOtherPlaces returns a line for each table or bucket that can have a record which the data directory lacks.
+// Each begins with a line break.
+func describeOtherPlaces(cfg *config.Config) (lines string) {
+	for _, in := range cfg.AllSources() {
+		if o, isOutbox := in.Options().(*outboxsource.Options); isOutbox {
+			lines += fmt.Sprintf("\nit may be in the outbox table %q, which weir reads only in part, and not at all as a "+
+				"standby: query that table", o.Table)
+		}
+	}
+	bucket, err := cfg.Handoff.Bucket()
+	if cfg.Handoff.IsOn() && err == nil {
+		lines += fmt.Sprintf("\nit may be in the hand-off's bucket, under %s: weir status --json lists the backlogs there. "+
+			"Search at the weir that owns or adopts each", bucket.Target())
+	}
+	return lines
+}
+
+func printFound(s streams, found locate.Result, asJSON bool, otherPlaces string) error {
 	for _, r := range found.Records {
 		if !asJSON {
 			printWhere(s.out, r)
@@ -171,7 +189,7 @@ func printFound(s streams, found locate.Result, asJSON bool) error {
 		return errors.New("cannot know: no such record is among the readable records of the log, the retained " +
 			"segments and the dead-letter queues. It was never stored here, or every sink has got it or given it up; " +
 			"weir status says whether any were given up.\nnot searched: dropped dead letters, reused files and " +
-			"damaged data, which may still hold its bytes. weir erase removes or reports those")
+			"damaged data, which may still hold its bytes. weir erase removes or reports those" + otherPlaces)
 	}
 	return nil
 }
