@@ -28,7 +28,7 @@ func (c Cut) spares(l *deadletter.Letter) bool {
 }
 
 // Discard gives up the oldest spilled letters of each shard, and returns their number by shard. The worker notices
-// that they are gone, as after a drop. It leaves the letters of the sources in reread, which would only be stored again.
+// that they are gone, as after a drop. It leaves the letters of the sources in reread, which would only come back.
 func (q *Queue) Discard(ctx context.Context, shards Shards, cuts map[int]Cut, reread []record.Source,
 ) (map[int]uint64, error) {
 	d := &discarder{ctx: ctx, queue: q, shards: shards, discarded: map[int]uint64{}}

@@ -3,6 +3,7 @@
 package fleet
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -45,6 +46,10 @@ func newDeployment(t *testing.T, bucketURL string, env ...string) *deployment {
 		defer d.mu.Unlock()
 		if d.isDown || err != nil {
 			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		if string(body) == "bad" {
+			w.WriteHeader(http.StatusBadRequest)
 			return
 		}
 		d.arrived.Deliver(string(body), ledger.Delivery{ID: strings.Trim(r.Header.Get("Idempotency-Key"), `"`)})
@@ -184,6 +189,41 @@ func TestAJobEmptiesTheBucket(t *testing.T) {
 	d.wantDelivered("a b")
 	wantEmpty(t, bucket)
 	job.wantStop(0, "records_handed_off=0")
+}
+
+func TestAJobSaysWhatToDoAboutARecordThatKeepsFailing(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	d.setDown(false)
+	config := strings.Replace(d.config("api"), "never_overtake = true\n", "", 1)
+	owner := d.newPod(config).push("bad")
+	owner.Await("the dead letter", func() bool {
+		var st admin.Status
+		owner.push("good") // a record dies only while others are accepted
+		return owner.call("/api/v1/status", &st) == nil && st.Sinks[0].Balance.Dead == 1
+	})
+	owner.want(0, "except 1 dead letter", "drain wait")
+	found, err := owner.command("where", "--json", "--text", "bad").Output()
+	var own struct{ ID string }
+	if err != nil || json.Unmarshal(found, &own) != nil {
+		t.Fatalf("weir where: %v: %s", err, found)
+	}
+	owner.wantStop(0, "records_handed_off=1")
+
+	job := d.newPod(config)
+	wait := launchtest.Start(t, job.command("drain", "wait", "--strict"))
+	const drop = "deadletter drop --all --include-parked --yes"
+	wait.AwaitText(wait.Log, func(text string) bool { return strings.Contains(text, drop) })
+	if wait.Stop() != 1 || !strings.Contains(wait.Log.String(), "interrupted while waiting for 1 record") {
+		t.Errorf("after SIGTERM, the wait has printed:\n%s", wait.Log)
+	}
+	job.want(1, "1 parked record", "drain wait --strict --timeout 1ms")
+	job.want(1, "may be in the hand-off's bucket", "where elsewhere")
+	job.want(0, own.ID, "deadletter show "+own.ID)
+	job.want(2, "copy in the hand-off's bucket", "deadletter drop "+own.ID)
+	job.want(0, "copy in the hand-off's bucket", drop)
+	job.want(0, "everything is delivered", "drain wait --strict")
+	wantEmpty(t, bucket)
 }
 
 func TestAWaitNamesABacklogThatItCannotAdopt(t *testing.T) {

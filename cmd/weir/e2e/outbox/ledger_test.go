@@ -240,6 +240,11 @@ func TestRowsThatFail(t *testing.T) {
 			s.awaitRows(3)
 			s.wantEqual("bodies", each(s.endpoint.Begun(), func(r request) string { return r.Body }), "[good good]")
 			s.wantText(a.run("deadletter", "export", "--sink", "discard"), "is NULL", "is empty", "it has 20000000 bytes")
+			s.wantText(a.run("deadletter", "list"), `in the row with "id" = "2", the column "payload" is empty`)
+			advice := fmt.Sprint(a.status().Conditions)
+			s.wantText(advice, "The body of 3 outbox rows")
+			s.wantEqual("advice to requeue", strings.Contains(advice, "requeue"), false)
+			s.wantText(a.fail("where", "elsewhere"), `may be in the outbox table "outbox"`)
 			s.sql("DELETE FROM outbox")
 			s.until("no letters", func() bool { return a.status().DeadLetters.Records == 0 })
 		},

@@ -54,6 +54,9 @@ type Handoff struct {
 	RefusedObjects int `json:"refused_objects"`
 	// LastRefusal names one of them, and gives the reason. Whoever can write to the prefix chooses a part of the text.
 	LastRefusal string `json:"last_refusal,omitempty"`
+	// LastRefusalNeeds says what would let weir read that object: RefusalNeedsKey, RefusalNeedsUpgrade or
+	// RefusalNeedsAccess. It is empty if no weir can read it.
+	LastRefusalNeeds string `json:"last_refusal_needs,omitempty"`
 
 	// Adoptions counts the backlogs that this weir has begun to deliver since startup, and AdoptedRecords the records
 	// that it has read from them.
@@ -82,6 +85,13 @@ const MaxHandoffBacklogs = 100
 const (
 	AdoptionWaitsForSink = "sink" // the sink is paused, or records wait for it and it finishes none
 	AdoptionWaitsForRoom = "room" // the sink's dead-letter queue is half full, or the WAL refuses records
+)
+
+// The values of Handoff.LastRefusalNeeds.
+const (
+	RefusalNeedsKey     = "key"
+	RefusalNeedsUpgrade = "upgrade"
+	RefusalNeedsAccess  = "access"
 )
 
 // HandoffBacklog is a backlog in the bucket that another weir has written.

@@ -40,6 +40,8 @@ type Outbox struct {
 	OpenRows int `json:"open_rows"`
 	HeldRows int `json:"held_rows"`
 	DeadRows int `json:"dead_rows"`
+	// UnsendableRows counts those of DeadRows whose body is NULL, empty or too large.
+	UnsendableRows int `json:"unsendable_rows,omitempty"`
 	// PollSeconds is how long the last poll took to list the keys. It is 0 at a standby.
 	PollSeconds float64 `json:"poll_seconds"`
 

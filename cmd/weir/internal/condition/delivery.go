@@ -79,7 +79,7 @@ func (s sinkJudge) progress() {
 	if b.Dead > 0 {
 		s.report("dead_letters", admin.Warn, recordsAre(b.Dead)+" dead"+s.named("at sink")+".",
 			"weir keeps dead letters, but does not retry them. For the reasons, use weir deadletter list or weir open. "+
-				s.requeueCaveat()+"Fix the cause, then run: weir deadletter requeue --all"+s.named("--sink-name"))
+				s.adviceOnDeadLetters())
 	}
 	reportedAsFull := worst.State == "deadletter_full" && s.has("delivery_held")
 	if store := s.state.DeadLetters; nearlyFull(store.Bytes, store.MaxBytes) && !reportedAsFull {

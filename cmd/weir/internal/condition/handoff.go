@@ -94,6 +94,8 @@ func adviceOnUnclaimed(h *admin.Handoff) string {
 		return "weir adopts them once its sink delivers again: check the endpoint, and whether delivery is paused"
 	case h.AdoptionWaits == admin.AdoptionWaitsForRoom:
 		return "weir adopts them once it has room: requeue or drop dead letters, or give the log more space"
+	case first(admin.BacklogRefused) >= 0 && h.LastRefusalNeeds == "":
+		return "One of their objects is damaged or foreign: move it out of the prefix"
 	case first(admin.BacklogRefused) >= 0:
 		return "This weir cannot read one of their objects: start a weir that can"
 	}
@@ -106,10 +108,21 @@ func (j *judge) refusedObjects(h *admin.Handoff) {
 	}
 	j.add(admin.Condition{
 		Name: "handoff_refused", Level: admin.Warn,
-		Fact: "weir cannot use " + units.Count(h.RefusedObjects, "object") + " in the bucket, and deletes no such object.",
-		Remedy: "For example, " + admin.Printable(h.LastRefusal) + ". Add a missing key, or upgrade weir. Move a " +
-			"damaged or foreign object out of the prefix",
+		Fact:   "weir cannot use " + units.Count(h.RefusedObjects, "object") + " in the bucket, and deletes no such object.",
+		Remedy: "For example, " + admin.Printable(h.LastRefusal) + ". " + adviceOnRefusal(h),
 	})
+}
+
+func adviceOnRefusal(h *admin.Handoff) string {
+	switch h.LastRefusalNeeds {
+	case admin.RefusalNeedsKey:
+		return "Add that key, then run: weir reload"
+	case admin.RefusalNeedsUpgrade:
+		return "Upgrade weir, or let a later release deliver it"
+	case admin.RefusalNeedsAccess:
+		return "Allow weir to read it: check s3:GetObject, and the object's encryption and storage class"
+	}
+	return "No weir can deliver it, so move it out of the prefix"
 }
 
 func (j *judge) expiredLeases(h *admin.Handoff) {

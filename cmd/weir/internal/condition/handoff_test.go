@@ -38,7 +38,11 @@ func TestConditionsOfTheHandoff(t *testing.T) {
 		},
 		"refused": {
 			handoff: admin.Handoff{RefusedObjects: 2, LastRefusal: "a\u202e: damaged"},
-			want:    "handoff_refused warn", says: `a\u202e: damaged`,
+			want:    "handoff_refused warn", says: `a\u202e: damaged. No weir can deliver it, so move it`,
+		},
+		"a missing key": {
+			handoff: admin.Handoff{RefusedObjects: 1, LastRefusalNeeds: admin.RefusalNeedsKey},
+			want:    "handoff_refused warn", says: "Add that key",
 		},
 		"an expired lease": {
 			handoff: admin.Handoff{LastExpiredAdoption: ago(9 * time.Minute)}, want: "handoff_lease_expired warn",

@@ -136,3 +136,24 @@ func (j *judge) tableRows() (wait, areUnknown bool) {
 	}
 	return wait, areUnknown
 }
+
+// adviceOnDeadLetters does not advise a requeue for the rows without a usable body, whose copies would only fail again.
+func (s sinkJudge) adviceOnDeadLetters() string {
+	requeue := s.requeueCaveat() + "Fix the cause, then run: weir deadletter requeue --all" + s.named("--sink-name")
+	var rows int64
+	for _, source := range s.st.Sources {
+		getsSource := len(s.state.Sources) == 0 || slices.Contains(s.state.Sources, source.Name)
+		if source.Outbox != nil && getsSource {
+			rows += int64(source.Outbox.UnsendableRows)
+		}
+	}
+	if rows == 0 {
+		return requeue
+	}
+	update := "The body of " + units.Count(rows, "outbox row") + " is NULL, empty or too large. Update or delete each " +
+		"row that a letter names, and weir does the rest"
+	if rows >= s.state.Balance.Dead {
+		return update
+	}
+	return update + ". The other letters need a requeue. " + requeue
+}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
 const (
@@ -82,11 +84,22 @@ type sighting struct {
 type refusals struct {
 	count int
 	last  string
+	needs string // see admin.Handoff.LastRefusalNeeds
 }
 
 func (r *refusals) add(name string, reason error) {
 	r.count++
 	r.last = fmt.Sprintf("%.200q: %v", name, reason)
+	switch {
+	case errors.Is(reason, errMissingKey):
+		r.needs = admin.RefusalNeedsKey
+	case errors.Is(reason, errLaterVersion):
+		r.needs = admin.RefusalNeedsUpgrade
+	case errors.Is(reason, errForAnotherWeir):
+		r.needs = admin.RefusalNeedsAccess
+	default:
+		r.needs = ""
+	}
 }
 
 var errForeignName = errors.New("its name is not one that weir's hand-off uses")

@@ -645,7 +645,8 @@ func TestAWeirWithoutTheKeyAdoptsOnceItHasIt(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.wantStatus(p, "a refusal", func(h *admin.Handoff) bool {
 			isRefused := h.Backlogs[0].State == admin.BacklogRefused && h.RefusedObjects == 1
-			return isRefused && strings.Contains(h.LastRefusal, "needs the key") && h.Requests.Put == 1 && !h.Busy
+			needsKey := strings.Contains(h.LastRefusal, "needs the key") && h.LastRefusalNeeds == admin.RefusalNeedsKey
+			return isRefused && needsKey && h.Requests.Put == 1 && !h.Busy
 		})
 		w.locked(func() { p.keys = [][]byte{testKeys[1], testKeys[0]} })
 		w.settle(20 * time.Second)

@@ -38,6 +38,12 @@ const (
 // errForAnotherWeir is wrapped by the errors about an intact object, which another weir may be able to read.
 var errForAnotherWeir = errors.New("this weir cannot read it")
 
+// These are the cases of errForAnotherWeir that an object itself shows. The version or the key follows the text.
+var (
+	errLaterVersion = fmt.Errorf("%w: it has version", errForAnotherWeir)
+	errMissingKey   = fmt.Errorf("%w: it needs the key", errForAnotherWeir)
+)
+
 // codec writes and reads objects. It is safe for concurrent use.
 type codec struct {
 	keys    func() [][]byte
@@ -121,8 +127,7 @@ func (c *codec) open(object []byte) ([]byte, error) {
 	}
 	found := binary.LittleEndian.Uint32(object[versionAt:])
 	if found > version {
-		return nil, fmt.Errorf("%w: it has version %d, and this release reads version %d", errForAnotherWeir, found,
-			version)
+		return nil, fmt.Errorf("%w %d, and this release reads version %d", errLaterVersion, found, version)
 	}
 	if len(object) > maxObjectBytes {
 		return nil, errTooLarge
@@ -140,7 +145,7 @@ func (c *codec) open(object []byte) ([]byte, error) {
 	keys := c.keys()
 	i := slices.IndexFunc(keys, func(key []byte) bool { return segment.KeyID(key) == id })
 	if i < 0 {
-		return nil, fmt.Errorf("%w: it needs the key %s", errForAnotherWeir, datadir.KeyName(id))
+		return nil, fmt.Errorf("%w %s", errMissingKey, datadir.KeyName(id))
 	}
 	if len(body) < saltBytes {
 		return nil, errors.New("it is damaged: it ends too early")

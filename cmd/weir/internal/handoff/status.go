@@ -79,6 +79,7 @@ func (d *directory) describe(st *admin.Handoff, sinks []SinkID) {
 		if s.refused.count > 0 && name > lastRefused {
 			lastRefused = name
 			st.LastRefusal = s.refused.last
+			st.LastRefusalNeeds = s.refused.needs
 		}
 		st.Backlogs = append(st.Backlogs, b)
 	}

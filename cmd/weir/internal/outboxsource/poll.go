@@ -201,7 +201,7 @@ func (r *relay) fetch(ctx context.Context, asked []version) (isWhole bool, err e
 		payloads = append(payloads, payload)
 		rows = append(rows, &row{
 			version: asked[0], created: textOf(values[createdValue]), since: r.waitingSince(created, now),
-			size: len(payload), listing: r.window.listing,
+			size: len(payload), listing: r.window.listing, isUnsendable: r.encoder.wasUnsendable(),
 		})
 		return nil
 	})

@@ -37,6 +37,9 @@ func newEncoder(host, source string) *encoder {
 	return &encoder{head: &uplink.Head{Origin: origin}, header: http.Header{}}
 }
 
+// wasUnsendable reports whether the row of the last call to encode becomes a dead letter.
+func (e *encoder) wasUnsendable() bool { return e.header[storedhttp.Unsendable] != nil }
+
 // encode returns the record for a row of fetchSQL, and the time of its creation, which is zero if it is unknown.
 func (e *encoder) encode(t *table, values [][]byte) (payload []byte, created time.Time, err error) {
 	body, err := bodyOf(t, values[bodyValue])
@@ -44,7 +47,7 @@ func (e *encoder) encode(t *table, values [][]byte) (payload []byte, created tim
 		return nil, time.Time{}, err
 	}
 	e.setFields(t, values[firstField:])
-	if reason := whyUnsendable(t, values[sizeValue], body); reason != "" {
+	if reason := whyUnsendable(t, values[keyValue], values[sizeValue], body); reason != "" {
 		e.header[storedhttp.Unsendable] = []string{reason}
 		body = nil
 	}
@@ -75,18 +78,21 @@ func bodyOf(t *table, value []byte) ([]byte, error) {
 }
 
 // whyUnsendable returns the reason for the row's dead letter, or "". size is that of the body in the table.
-func whyUnsendable(t *table, size, body []byte) string {
+func whyUnsendable(t *table, key, size, body []byte) string {
+	var fault string
 	switch {
 	case size == nil:
-		return fmt.Sprintf("the row's column %+q is NULL: update or delete the row", t.body.Name)
+		fault = "NULL"
 	case string(size) == "0":
-		return fmt.Sprintf("the row's column %+q is empty: update or delete the row", t.body.Name)
+		fault = "empty"
 	case body == nil || len(body) > maxBodyBytes: // it can grow on its way to UTF-8
 		stored, _ := strconv.Atoi(string(size))
-		return fmt.Sprintf("the row's column %+q is too large: it has %d bytes, and the limit is %d", t.body.Name,
-			max(stored, len(body)), maxBodyBytes)
+		fault = fmt.Sprintf("too large (it has %d bytes, and the limit is %d)", max(stored, len(body)), maxBodyBytes)
+	default:
+		return ""
 	}
-	return ""
+	return fmt.Sprintf("in the row with %+q = %+.100q, the column %+q is %s: update or delete the row", t.key.Name, key,
+		t.body.Name, fault)
 }
 
 // setFields leaves out the values that no header can hold. If they are too long together, it leaves out the longest.

@@ -210,6 +210,7 @@ func (r *relay) describe(now time.Time) (stats admin.Outbox, oldest time.Time) {
 	stats.OpenRows = r.survey.open
 	stats.HeldRows = r.survey.held
 	stats.DeadRows = r.survey.dead
+	stats.UnsendableRows = r.survey.unsendable
 	stats.PollSeconds = r.pollTime.Seconds()
 	if r.hasUnread && r.window.isStuck(now) {
 		stats.Limit = r.window.limit()

@@ -26,6 +26,8 @@ type row struct {
 	number  tracking.Number
 	size    int    // of its copy
 	listing uint64 // the last one that had it
+	// isUnsendable is set if its body is NULL, empty or too large.
+	isUnsendable bool
 }
 
 // window knows the rows that have been read, and decides how many more may be. It does no I/O.
@@ -189,6 +191,7 @@ func (w *window) forget(rows []*row) (numbers []tracking.Number) {
 // survey is the state of the rows that have been read.
 type survey struct {
 	open, held, dead int
+	unsendable       int // among the dead
 	// oldest is since when the oldest row that is not dead has waited, or zero.
 	oldest time.Time
 	// holdsSuperseded is set if a dead-letter queue has the copy of a row that has changed since.
@@ -212,6 +215,9 @@ func (w *window) survey(unfinished []tracking.Copy) (s survey) {
 			s.holdsSuperseded = s.holdsSuperseded || c.State != tracking.Open
 		case c.State == tracking.Dead:
 			s.dead++
+			if r.isUnsendable {
+				s.unsendable++
+			}
 		case c.State == tracking.Held:
 			s.held++
 			waits(r)
