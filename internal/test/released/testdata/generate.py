@@ -581,6 +581,30 @@ def copying(w: Work) -> None:
     w.want["order"] = [r["key"] for r in w.endpoint.accepted]
 
 
+def withdrawn(w: Work) -> None:
+    """DATABASE_URL must name an empty PostgreSQL database. The golden configuration has no outbox, and needs none."""
+    def stored() -> int:
+        return int(json.loads(w.run("weir status --json"))["sinks"][0]["balance"]["stored"])
+
+    url = os.environ["DATABASE_URL"]
+    tables = """CREATE TABLE outbox (id bigserial PRIMARY KEY, payload text);
+        CREATE TABLE weir_leases (name text PRIMARY KEY, holder text NOT NULL, until timestamptz NOT NULL);
+        INSERT INTO outbox (payload) VALUES ('row 1'), ('row 2'), ('row 3')"""
+    subprocess.run(["psql", "-qc", tables, url], check=True)
+    w.configure(config() + f'[source.outbox]\nurl = "{url}"\ndone = "delete"\n')
+    w.endpoint.status = down
+    p = w.weir()
+    until(lambda: stored() == 3)
+    stop(p)
+    p = w.weir()
+    until(lambda: stored() == 6)
+    w.run("weir drain pause")  # the second copies stay in the log
+    owed = w.push([b"owed"])
+    stop(p)
+    w.configure(config())
+    w.finish(owed)
+
+
 def verified(w: Work) -> None:
     w.env["SECRET"] = SECRET
     secret = 'signing_secret_env = "SECRET"\n'
@@ -709,7 +733,7 @@ def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
     later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, backfilled, verified, subscribed,
-             connected, continued, copying)
+             connected, continued, copying, withdrawn)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
