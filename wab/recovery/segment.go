@@ -130,8 +130,8 @@ func (s *Scanner) reportTail(f *Segment, file vfs.File, tail segment.Item, n int
 }
 
 // Missing returns a damage report if the segment that ends at end is absent but not confirmed. If
-// the segment at the cursor is absent too, a second report covers the range in between. has reports
-// whether a segment exists.
+// the segment at the cursor or the one before end is absent too, a second report covers the range in
+// between. has reports whether a segment exists.
 func (s *Scanner) Missing(end segfile.Position, has func(number uint64) bool) []segfile.Damage {
 	cursor := s.Cursor.Next
 	if !cursor.Before(end) || has(end.Segment) { // confirmed, or still present
@@ -155,8 +155,36 @@ func (s *Scanner) Missing(end segfile.Position, has func(number uint64) bool) []
 			Reason: fmt.Sprintf("the segments from here to number %d are missing; the number of undelivered records "+
 				"is not known", end.Segment-1),
 		}))
+		if !hasAnyBetween(cursor.Segment, end.Segment, has) {
+			return all
+		}
+	}
+	// Only the missing segment knew its predecessor. A start can skip a number, so the gap may have had no segment.
+	if from := startOfGap(cursor.Segment, end.Segment, has); from < end.Segment {
+		all = append(all, s.missingReport(from, segfile.Damage{
+			FirstIndex: 1, Lost: -1,
+			Reason: fmt.Sprintf("the segments from here to number %d may be missing too; the number of undelivered "+
+				"records is not known", end.Segment-1),
+		}))
 	}
 	return all
+}
+
+// maxGap limits the search for the segment before a missing one, because the loss of a cursor skips many numbers.
+const maxGap = 1 << 16
+
+// startOfGap returns the lowest number above after from which no segment exists up to end.
+func startOfGap(after, end uint64, has func(number uint64) bool) uint64 {
+	from := end
+	for from-1 > after && end-from < maxGap && !has(from-1) {
+		from--
+	}
+	return from
+}
+
+func hasAnyBetween(after, end uint64, has func(number uint64) bool) bool {
+	from := startOfGap(after, end, has)
+	return from-1 > after && has(from-1)
 }
 
 // missingReport completes the report for a missing segment. The name has only its number, because

@@ -98,6 +98,31 @@ func TestMissingSegmentsAreALossOfAtLeastWhatIsKnown(t *testing.T) {
 	s.expect(false, "status --check", "removed or renamed had lost")
 }
 
+// No file names the first of two missing segments, if the one at the cursor is still there.
+func TestSeveralMissingSegmentsAfterTheCursorAreALossOfAtLeastWhatIsKnown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, map[string][]string{"default": nil})
+	s.start()
+	s.run("drain pause")
+	s.restartDrains()
+	var coordinates []string
+	for range 4 {
+		coordinates = append(coordinates, s.track("a record"))
+		s.run("segment seal")
+	}
+	s.stop()
+	for _, name := range s.segments()[1:3] {
+		s.must(os.Remove(name))
+	}
+	s.start()
+	s.run("drain wait")
+	if b := s.balance(0); b.Delivered != 2 || b.GivenUp != 1 || !b.AtLeast {
+		t.Errorf("the balance is %+v", b)
+	}
+	s.run("where "+coordinates[1], "given up")
+	s.run("where "+coordinates[3], "delivered")
+}
+
 func TestRemovedDeadLettersDoNotCountAsDelivered(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, map[string][]string{"default": nil})
