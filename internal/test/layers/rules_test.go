@@ -180,7 +180,7 @@ func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 		"internal/format/field":    "sinks",
 		"internal/format/opening":  "sinks/httpsink",
 		"internal/delivery/order":  "drain",
-		"internal/delivery/host":  "drain",
+		"internal/delivery/host":   "drain",
 		"internal/engine/account":  "internal/format/opening",
 		"internal/storage/tally":   "wab",
 		"wab/segfile":              "drain",

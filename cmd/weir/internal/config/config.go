@@ -119,8 +119,9 @@ func LoadWithoutDelivery(src setting.Source) (Config, error) {
 	l := setting.Load(&c, src)
 	l.Ignore(func(key string) bool {
 		isOutboxLogin := strings.HasPrefix(key, "source.outbox.url")
-		return strings.HasPrefix(key+".", "sink.") && key != "sink.name" || key == "source.http.format" || isOutboxLogin ||
-			key == replayKey || key == "source.weida.peers" || key == "source.weida.ca_file"
+		isOfSink := strings.HasPrefix(key+".", "sink.") && key != "sink.name"
+		others := []string{"source.http.format", replayKey, "source.weida.peers", "source.weida.ca_file"}
+		return isOfSink || isOutboxLogin || slices.Contains(others, key)
 	})
 	c.loader = l
 	return c, l.Err()

@@ -127,8 +127,11 @@ func (s *Source) Run(ctx context.Context) error {
 // counts the steps that have failed just before.
 func isRoutine(err error, failures int) bool {
 	beginsAgain := errors.Is(err, errChanged) || errors.Is(err, errTermEnded)
+	if beginsAgain {
+		return failures < 3
+	}
 	wasDisconnected := errors.Is(err, errLost) || hasCode(err, adminShutdown)
-	return beginsAgain && failures < 3 || wasDisconnected && failures == 0
+	return wasDisconnected && failures == 0
 }
 
 func (s *Source) step(ctx, queries context.Context) error {
