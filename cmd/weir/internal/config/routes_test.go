@@ -36,7 +36,7 @@ func TestRequestsFollowTheirPaths(t *testing.T) {
 			}
 			routes := slices.DeleteFunc(before.RoutesOf(&before.Sources[0]), func(r Route) bool { return !r.Has(path) })
 			if len(routes) > 1 || len(routes) == 1 != slices.ContainsFunc(before.AllSinks(), selects) {
-				t.Fatalf("%s has the routes %q", path, routes)
+				t.Fatalf("%s has the routes %+v", path, routes)
 			} else if len(routes) == 0 {
 				continue
 			}
@@ -48,7 +48,7 @@ func TestRequestsFollowTheirPaths(t *testing.T) {
 			if slices.ContainsFunc(before.AllSinks(), func(s *Sink) bool { return gets(before)(s) != selects(s) }) ||
 				slices.ContainsFunc(after.AllSinks(), func(s *Sink) bool { return selects(s) && !gets(after)(s) }) ||
 				!slices.ContainsFunc(after.AllSinks(), gets(after)) {
-				t.Fatalf("%s of the route %q goes to the wrong sinks", path, routes[0])
+				t.Fatalf("%s of the route %+v goes to the wrong sinks", path, routes[0])
 			}
 		}
 	})
