@@ -101,6 +101,9 @@ func daemonSettings(drawn settings, dir, data string) settings {
 		s["source.weida.anybody"] = "true"
 		s["source.weida.identity_dir"] = path("identity")
 	}
+	if drawn["site.hub"] == "forgetful" {
+		s["source.weida.forget_stopped"] = "true"
+	}
 	return s
 }
 

@@ -22,7 +22,7 @@ var daemonOptions = []option{
 	{"site.routed", 35, oneOf("true")},
 	{"site.http", 35, oneOf("true")},
 	{"site.file", 30, oneOf("true")},
-	{"site.hub", 25, oneOf("true")},
+	{"site.hub", 25, oneOf("true", "forgetful")},
 	{"site.encrypted", 25, oneOf("true")},
 	{"site.threads", 25, oneOf("true")},
 	{"deliver_before_exit", 10, oneOf(`"100ms"`)},

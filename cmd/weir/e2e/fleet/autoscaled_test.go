@@ -3,6 +3,7 @@ package fleet
 import (
 	"fmt"
 	"io"
+	"maps"
 	"strings"
 	"testing"
 
@@ -14,10 +15,10 @@ import (
 )
 
 // certifiedHub starts a hub that authorizes what the CA has certified.
-func (f *testFleet) certifiedHub(peers string) *launch.Node {
+func (f *testFleet) certifiedHub(settings string) *launch.Node {
 	f.certify("ca.pem", "ca", 500)
-	return f.weir(weirtest.Binary(f.t), fmt.Sprintf("[source.weida]\nlisten = ['127.0.0.1:0']\nca_file = %q\npeers = %s\n",
-		f.at("ca.pem"), peers))
+	source := fmt.Sprintf("[source.weida]\nlisten = ['127.0.0.1:0']\nca_file = %q\n", f.at("ca.pem"))
+	return f.weir(weirtest.Binary(f.t), source+settings)
 }
 
 // pod starts an edge with a certificate for name. Edges of one name share their key.
@@ -28,7 +29,21 @@ func (f *testFleet) pod(hub *launch.Node, name string) *launch.Node {
 
 func TestAHubKeepsOnlyTheDepartedEdgesThatMatter(t *testing.T) {
 	f := newTestFleet(t)
-	hub := f.certifiedHub("['listed ca']")
+	hub := f.certifiedHub("peers = ['listed ca']\nforget_stopped = true\n")
+	f.wantAfterDepartures(hub, map[string]uint64{"listed": 0, "undelivered": 3})
+}
+
+// In a fixed fleet, an edge that somebody has stopped must trip the alert for silent edges.
+func TestAHubKeepsEveryDepartedEdgeByDefault(t *testing.T) {
+	f := newTestFleet(t)
+	hub := f.certifiedHub("peers = ['listed ca']\n")
+	f.wantAfterDepartures(hub, map[string]uint64{"done": 0, "listed": 0, "undelivered": 3})
+}
+
+// wantAfterDepartures starts and stops three edges, of which one leaves three records behind. It then checks which of
+// them the hub lists, and their backlogs.
+func (f *testFleet) wantAfterDepartures(hub *launch.Node, want map[string]uint64) {
+	t := f.t
 	var edges []*launch.Node
 	for _, name := range []string{"done", "listed", "undelivered"} {
 		edge := f.pod(hub, name)
@@ -60,17 +75,18 @@ func TestAHubKeepsOnlyTheDepartedEdgesThatMatter(t *testing.T) {
 	for _, e := range left.Edges {
 		backlogs[e.Name] = *e.Backlog
 	}
-	if got, want := fmt.Sprint(backlogs), "map[listed:0 undelivered:3]"; got != want {
-		t.Errorf("the hub lists %s, want %s", got, want)
+	if !maps.Equal(backlogs, want) {
+		t.Errorf("the hub lists %v, want %v", backlogs, want)
 	}
 	response, err := hub.Admin().Client().Get("http://weir/metrics")
 	f.must(err)
 	defer response.Body.Close()
 	metrics, err := io.ReadAll(response.Body)
 	f.must(err)
-	for _, want := range []string{`weir_hub_edges{source="weida"} 2`, `weir_hub_edge_backlog_records{source="weida"} 3`} {
-		if !strings.Contains(string(metrics), want+"\n") {
-			t.Errorf("the metrics lack %s", want)
+	edgeCount := fmt.Sprintf(`weir_hub_edges{source="weida"} %d`, len(want))
+	for _, line := range []string{edgeCount, `weir_hub_edge_backlog_records{source="weida"} 3`} {
+		if !strings.Contains(string(metrics), line+"\n") {
+			t.Errorf("the metrics lack %s", line)
 		}
 	}
 }
@@ -79,7 +95,7 @@ func TestAHubKeepsOnlyTheDepartedEdgesThatMatter(t *testing.T) {
 func TestAHubKeepsAnEdgeThatFallsSilent(t *testing.T) {
 	testtier.Full(t)
 	f := newTestFleet(t)
-	hub := f.certifiedHub("[]")
+	hub := f.certifiedHub("forget_stopped = true\n")
 	f.certify(fmt.Sprintf("%d/d/identity/identity.pem", len(f.nodes)), "shop", 100)
 	edge := f.weir(weirtest.Binary(t), launch.EdgeSettings(f.url(hub))+"keep_alive = '100ms'\nidle_timeout = '1s'\n")
 	f.run(edge, "a\n", "push")
@@ -100,7 +116,7 @@ func TestAHubKeepsAnEdgeThatFallsSilent(t *testing.T) {
 // The key of the other pods shows that the hub has had the time to notice.
 func TestAKeyThatIsSharedOnPurposeRaisesNoWarning(t *testing.T) {
 	f := newTestFleet(t)
-	hub := f.certifiedHub("['deployment ca shared']")
+	hub := f.certifiedHub("peers = ['deployment ca shared']\n")
 	first := f.pod(hub, "deployment")
 	f.pod(hub, "deployment")
 	f.pod(hub, "image")
@@ -126,8 +142,11 @@ func TestDepartingEdgesWorkAcrossReleases(t *testing.T) {
 	testtier.Full(t)
 	f := newTestFleet(t)
 	old := launchtest.BuildRelease(t, release170, "cmd/weir")
-	for _, pair := range []struct{ hub, edge string }{{old, weirtest.Binary(t)}, {weirtest.Binary(t), old}} {
-		hub := f.weir(pair.hub, launch.HubSettings("127.0.0.1:0"))
+	for _, pair := range []struct{ hub, hubSettings, edge string }{
+		{old, "", weirtest.Binary(t)},
+		{weirtest.Binary(t), "forget_stopped = true\n", old},
+	} {
+		hub := f.weir(pair.hub, launch.HubSettings("127.0.0.1:0")+pair.hubSettings)
 		edge := f.weir(pair.edge, launch.EdgeSettings(f.url(hub)))
 		f.run(edge, "a\n", "push")
 		f.settle(edge)

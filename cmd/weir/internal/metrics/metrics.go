@@ -122,7 +122,8 @@ var series = []seriesDef{
 	{"weir_failed_records_total", "Records in accepted frames that were not acked.", nil},
 	{"weir_ingest_memory_bytes", "Memory used by producers' frames.", nil},
 	{
-		"weir_hub_edges", "Edges that are connected, have an entry in peers, or have not stopped with a backlog of 0.",
+		"weir_hub_edges",
+		"Edges that have an entry in peers, or have connected since the hub started and were not removed by forget_stopped.",
 		[]string{"source"},
 	},
 	{"weir_hub_edges_connected", "Edges that have a connection to the hub.", []string{"source"}},

@@ -109,8 +109,9 @@ func (e *Edge) hasLeftNothing(linksAt time.Time) bool {
 	return e.hasSignedOff && isEmpty && e.LastContact.Before(linksAt)
 }
 
-// Fleet returns the edges that were heard or have an entry, sorted by name. It forgets an edge without an entry that
-// has stopped with a backlog of 0, because an autoscaled fleet replaces its machines all the time.
+// Fleet returns the edges that were heard or have an entry, sorted by name. With Options.ForgetStopped, it forgets an
+// edge without an entry that has stopped with a backlog of 0. An autoscaled fleet replaces its machines all the time,
+// whereas in a fixed fleet an edge that somebody has stopped is worth an alert.
 func (s *Source) Fleet() []Edge {
 	now := time.Now()
 	all := map[string]Edge{}
@@ -130,7 +131,8 @@ func (s *Source) Fleet() []Edge {
 	}
 	for name, heard := range s.fleet.edges {
 		_, isListed := all[name]
-		if !isListed && !connected[name] && heard.hasLeftNothing(now) {
+		hasLeft := !connected[name] && heard.hasLeftNothing(now)
+		if s.set.ForgetStopped && hasLeft && !isListed {
 			delete(s.fleet.edges, name)
 			continue
 		}

@@ -21,6 +21,7 @@ type Options struct {
 	CAFile            string
 	Anybody           bool
 	MaxConnections    int
+	ForgetStopped     bool
 
 	URL string
 
@@ -39,6 +40,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"peers. The certificate's common name becomes the peer name.").Reloads()
 	s.Bool("anybody", &o.Anybody, "Authorize every client that can reach the address, whatever its key.").Reloads()
 	s.Int("max_connections", &o.MaxConnections, 4096, "Maximum connections per address.").AtLeast(1)
+	s.Bool("forget_stopped", &o.ForgetStopped, "Remove an edge from the status and the metrics once it has stopped with "+
+		"a backlog of 0, unless it has an entry in peers. Set this for a fleet whose machines come and go.")
 	s.Text("url", &o.URL, "", "Instead of listening, consume this queue: weida://sha256:FINGERPRINT@host:7443/queue, "+
 		"or its web:// or weida+unix:// address. Commas separate the nodes of a cluster.")
 	s.Text("identity_dir", &o.IdentityDir, "", "Directory of this weir's key, which is created if needed. Empty: "+
