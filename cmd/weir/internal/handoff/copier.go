@@ -39,7 +39,7 @@ type copier struct {
 	waiting   *account.Waiting
 	noteStuck func(isStuck bool)
 
-	wake         chan struct{} // capacity 1; signaled when a lease is lost
+	wake         chan struct{} // capacity 1; signaled when a lease is lost, or another look is needed
 	tidyRequests chan tidyRequest
 
 	// These are as of the last look.
@@ -55,6 +55,8 @@ type copier struct {
 	objects  []*ownObject
 
 	uploads, deletes pacer
+	// firstShard is the one whose turn it is in the next round of uploads.
+	firstShard int
 	// readErr is the first failure to read a record since the last look.
 	readErr error
 
@@ -79,6 +81,8 @@ type shardCopies struct {
 	// covered has the unfinished positions that need no further copy. Their records are in an object, which may not be
 	// stored yet, or they are not for the sink.
 	covered tally.Ranges
+	// missed has the unfinished positions that a read has passed over.
+	missed tally.Ranges
 	// due is the part of the log that the steps have yet to copy since the last look.
 	due wab.Range
 	// newest is the last object that new records went into, or nil.
@@ -141,6 +145,7 @@ func (c *copier) look(g goal) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.covered = s.covered.Without(c.views[i].Finished)
+		s.missed = s.missed.Without(c.views[i].Finished)
 		s.due = wab.Range{To: c.dueBefore(i)}
 	}
 	c.noteStuck(c.progress.isStuck(c.views, &c.marks, c.sink.Delivery.LastAccepted()))
@@ -255,16 +260,25 @@ func (c *copier) step(ctx context.Context) (hasMore bool, err error) {
 	return len(unstored) > 0 || deleted > 0, c.releaseEmpty(ctx)
 }
 
-func (c *copier) upload(ctx context.Context, unstored []*ownObject) error {
-	err := c.uploads.each(len(unstored), func(i int) error {
-		o := unstored[i]
-		o.isSent = true
-		_, err := c.client.put(ctx, o.backlog.name.path(o.name), o.body, Condition{})
-		if err == nil {
-			o.body = nil
-		}
-		return err
-	})
+// upload stores the objects of a round. Meanwhile it encodes those that follow, which takes about as long.
+func (c *copier) upload(ctx context.Context, unstored round) error {
+	shards := c.shardsToPrepare(unstored)
+	result := make(chan error)
+	go func() {
+		result <- c.uploads.each(len(unstored), func(i int) error {
+			o := unstored[i]
+			o.isSent = true
+			_, err := c.client.put(ctx, o.backlog.name.path(o.name), o.body, Condition{})
+			if err == nil {
+				o.body = nil
+			}
+			return err
+		})
+	}()
+	for _, shard := range shards {
+		c.copyNext(shard)
+	}
+	err := <-result
 	for _, o := range unstored {
 		if o.isStored() {
 			c.noteStored(o)

@@ -13,6 +13,11 @@
 // has done or will do, so any number of them may work on one backlog, and a request may take effect late, twice or
 // unconditionally. Leases only prevent duplicates.
 //
+// # The order
+//
+// A shard's new objects are uploaded one after another; see copier.prepareUploads. The bucket so has the oldest of the
+// waiting records, without a gap, and whoever delivers them in the order of the names overtakes none.
+//
 // # The parts
 //
 // Each sink has a copier, which keeps this weir's backlog in the bucket, and an adopter, which delivers other backlogs.

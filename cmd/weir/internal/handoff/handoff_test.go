@@ -12,6 +12,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
@@ -532,6 +533,86 @@ func TestTheSpilledRecordsOfABusyKeyKeepTheirOrder(t *testing.T) {
 		w.locked(func() { w.endpoints[0].latency = time.Millisecond })
 		w.start()
 		w.settle(time.Minute)
+	})
+}
+
+// An adopter cannot know whether an owner will return, so the bucket must never have a record without the earlier ones.
+func TestAFailedUploadIsNotOvertaken(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		const failing = 40
+		w.padding = strings.Repeat("x", 10_000) // Each shard gets several segments, and so several objects.
+		w.bucket.failsUpload = func(records []*pushed) bool {
+			return slices.ContainsFunc(records, func(r *pushed) bool { return r.number == failing })
+		}
+		w.setOutage(true)
+		owner := w.start().push(100)
+		time.Sleep(copyTime)
+		copied := int(owner.status().CopiedRecords)
+		w.setWeather(down) // The oracle expects no copies from a bucket that fails.
+		owner.kill()
+
+		w.locked(func() { w.bucket.failsUpload = nil })
+		w.setWeather(fine)
+		w.setOutage(false)
+		w.start()
+		w.await("the adoption", time.Minute, func() bool { return len(w.objectNames()) == 0 })
+		if delivered := 100 - w.missing(); delivered != copied || copied == 0 {
+			t.Errorf("the adopter has delivered %d records, and the owner had reported %d copies", delivered, copied)
+		}
+		w.restart(owner.volume)
+		w.settle(time.Minute)
+	})
+}
+
+func TestARecordThatBecomesALetterAfterALookIsNotOvertaken(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.padding = strings.Repeat("x", 10_000)
+		w.endpoints[0].rejects = true
+		p := w.start()
+		p.engine.Deliveries[0].Pause(true)
+		p.pushRejected()
+		p.push(40)
+		c := newCopier(p.handoff.shared, p.handoff.sinks[0].copier.sink, func(bool) {})
+		defer c.waiting.Close()
+		c.look(handOver)
+		p.engine.Deliveries[0].Pause(false)
+		w.await("the end of the first segment", time.Minute, func() bool {
+			return strings.HasSuffix(p.volume.files("shard_00/seg_00000001")[0], ".spare")
+		})
+		if o := c.copyNext(0); o != nil {
+			t.Fatalf("%s is copied before the letter", o.name)
+		}
+		c.look(handOver)
+		if o := c.copyNext(0); o == nil || o.name.segment != 1 {
+			t.Errorf("want a copy of the letter, but got %+v", o)
+		}
+	})
+}
+
+// The uploads of a shard follow each other, so their number decides how long a burst takes.
+func TestABurstNeedsFewUploads(t *testing.T) {
+	testtier.Extended(t)
+	simulate(t, 1, func(w *world) {
+		const records = 40_000
+		w.orderKey = ""
+		w.segmentBytes = 64 << 20
+		w.durability = record.Buffered
+		w.padding = strings.Repeat("x", 200)
+		w.setOutage(true)
+		p := w.start()
+		time.Sleep(time.Millisecond) // The first look must not divide the records.
+		for range records {
+			p.pushOne(0, false)
+		}
+		w.await("the copies", copyTime, func() bool { return p.status().CopiedRecords == records })
+		if names := w.objectNames(); len(names) != 2+1 {
+			t.Errorf("want two objects and a lease, but the bucket has %q", names)
+		}
+		p.stop()
+		w.setOutage(false)
+		w.start()
+		w.settle(time.Minute)
+		w.wantDuplicates(0)
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -18,7 +17,7 @@ const leaseSuffix = ".lease"
 
 var (
 	backlogPattern = regexp.MustCompile(`^([a-z0-9_-]{1,32})-([a-z0-9]{1,32})\.\d{8}T\d{6}-[a-z2-7]{12}$`)
-	objectPattern  = regexp.MustCompile(`^(\d{2})-(\d{19})-(\d{10})-(\d{10})-([0-9a-f]{16})-(\d{4})-([a-z2-7]{12})$`)
+	objectPattern  = regexp.MustCompile(`^(\d{2})-(\d{19})-(\d{10})-(\d{10})-([0-9a-f]{16})-(\d{5})-([a-z2-7]{12})$`)
 )
 
 // newToken returns 60 random bits.
@@ -60,7 +59,7 @@ type objectName struct {
 }
 
 func (o objectName) String() string {
-	return fmt.Sprintf("%02d-%019d-%010d-%010d-%016x-%04d-%s", o.shard, o.segment, o.first, o.last, o.run, o.records,
+	return fmt.Sprintf("%02d-%019d-%010d-%010d-%016x-%05d-%s", o.shard, o.segment, o.first, o.last, o.run, o.records,
 		o.token)
 }
 
@@ -77,7 +76,7 @@ func parseObjectName(text string) (objectName, bool) {
 		shard: int(number(1, 10)), segment: number(2, 10), first: number(3, 10), last: number(4, 10),
 		run: number(5, 16), records: int(number(6, 10)), token: parts[7],
 	}
-	return o, o.first <= o.last && o.records > 0 && o.records <= uplink.MaxRecords
+	return o, o.first <= o.last && o.records > 0 && o.records <= objectRecords
 }
 
 // positions returns the range of the log in which the records were.

@@ -63,7 +63,22 @@ func firstKeyID(keys [][]byte) uint32 {
 // keyIDOf returns the id of the key that a valid object needs, or 0.
 func keyIDOf(object []byte) uint32 { return binary.LittleEndian.Uint32(object[keyIDAt:]) }
 
-// encode returns an object. The records must fit into one batch.
+// fitting returns how many of the first records fit into one object. Any single record does.
+func fitting(records []uplink.Record) int {
+	// In a batch, a record takes no more than its envelope, its payload and a few numbers.
+	const numbersBytes = 3 * binary.MaxVarintLen64
+	var envelopes uplink.Envelopes
+	size := 0
+	for i := range records {
+		size += envelopes.Size(&records[i]) + len(records[i].Payload) + numbersBytes
+		if size > uplink.MaxBytes || i == objectRecords {
+			return i
+		}
+	}
+	return len(records)
+}
+
+// encode returns an object. The records must fit into one.
 func (c *codec) encode(records []uplink.Record) []byte {
 	sizes, batch := c.batches.Encode(records)
 	content := make([]byte, 0, sizesBytes+len(batch))

@@ -29,15 +29,30 @@ func (a *adopter) review(ctx context.Context, g goal) (bool, error) {
 		return false, nil
 	}
 	moves := a.planMoves(g)
-	if len(moves) <= parallelRequests {
+	n := movesInRound(moves)
+	if n == len(moves) {
 		a.reviewedAt = time.Now()
 	}
-	moves = moves[:min(len(moves), parallelRequests)]
+	moves = moves[:n]
 	err := a.requests.each(len(moves), func(i int) error { return a.rewrite(ctx, moves[i]) })
 	for _, m := range moves {
 		a.shrink(m)
 	}
 	return len(moves) > 0, err
+}
+
+// movesInRound returns how many of the first moves may run in parallel. Each has its object in memory.
+func movesInRound(moves []*move) int {
+	bytes := int64(0)
+	records := 0
+	for i, m := range moves {
+		if i == parallelRequests || bytes >= roundBytes || records >= 2*objectRecords {
+			return i
+		}
+		bytes += m.object.bytes
+		records += m.object.name.records
+	}
+	return len(moves)
 }
 
 // planMoves finds the objects to replace.

@@ -37,6 +37,8 @@ type simBucket struct {
 	requests     admin.HandoffRequests
 	// denies, unless it is nil, says which objects must not be read.
 	denies func(name string) bool
+	// failsUpload, unless it is nil, says which objects cannot be stored at present.
+	failsUpload func(records []*pushed) bool
 	// fineSince is when the weather last became fine.
 	fineSince time.Time
 }
@@ -110,6 +112,9 @@ func (c connection) Put(ctx context.Context, name string, data []byte, condition
 		if folder, _, isInFolder := strings.Cut(name, "/"); isInFolder {
 			b.folders[folder+"/"] = true
 			o.records = c.w.noteUploadLocked(name, data)
+			if b.failsUpload != nil && b.failsUpload(o.records) {
+				return errUnavailable
+			}
 			if exists && old.tag != tag {
 				c.w.t.Errorf("the object %s has changed", name)
 			}

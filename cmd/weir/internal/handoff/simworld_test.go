@@ -55,8 +55,8 @@ type endpoint struct {
 	isDown  bool
 	rejects bool
 	latency time.Duration
-	// arrived has the first arrivals of each volume's order keys.
-	arrived     map[stream][]*pushed
+	// newest has the highest number that has arrived for each volume's order keys.
+	newest      map[stream]int
 	lastArrival time.Time
 }
 
@@ -81,9 +81,8 @@ type pushed struct {
 type fate struct {
 	isAccepted bool
 	acceptedID record.ID
-	// objects counts those that have it now. uploadedAt is when the first one was stored, or zero.
-	objects    int
-	uploadedAt time.Time
+	// objects counts those that have it now.
+	objects int
 	// isExcused is set if the guarantee did not cover it when its disk was lost.
 	isExcused bool
 }
@@ -130,7 +129,7 @@ func (w *world) close() {
 func (w *world) addEndpoint() {
 	n := len(w.endpoints)
 	w.endpoints = append(w.endpoints, &endpoint{
-		name: fmt.Sprint("sink-", n), index: n, latency: 10 * time.Millisecond, arrived: map[stream][]*pushed{},
+		name: fmt.Sprint("sink-", n), index: n, latency: 10 * time.Millisecond, newest: map[stream]int{},
 	})
 }
 
@@ -214,11 +213,7 @@ func (w *world) setObjectLocked(path string, o simObject) {
 		return
 	}
 	for _, r := range o.records {
-		f := &r.fates[w.endpointOf(path).index]
-		f.objects++
-		if f.uploadedAt.IsZero() {
-			f.uploadedAt = time.Now()
-		}
+		r.fates[w.endpointOf(path).index].objects++
 	}
 }
 
@@ -272,26 +267,17 @@ func (w *world) receiveLocked(e *endpoint, b sinks.Batch) (outcomes []sinks.Outc
 	return outcomes
 }
 
-// checkOrderLocked allows one inversion: an adopter cannot wait for a record whose upload has failed while that of a
-// later one has succeeded.
+// checkOrderLocked wants the first arrivals of each order key in the order of their acks.
 func (w *world) checkOrderLocked(e *endpoint, r *pushed) {
 	if w.orderKey == "" || r.isRejected || r.volume.isDisordered {
 		return
 	}
 	s := stream{r.volume, r.key}
-	uploadedAt := r.fates[e.index].uploadedAt
-	for _, earlier := range slices.Backward(e.arrived[s]) {
-		if earlier.number < r.number {
-			break
-		}
-		overtakerAt := earlier.fates[e.index].uploadedAt
-		hadGap := !overtakerAt.IsZero() && (uploadedAt.IsZero() || uploadedAt.After(overtakerAt))
-		if !hadGap {
-			w.t.Errorf("at %v, record %d arrived at %s after record %d", time.Since(w.began), r.number, e.name, earlier.number)
-			break
-		}
+	if newest := e.newest[s]; r.number < newest {
+		w.t.Errorf("at %v, record %d arrived at %s after record %d", time.Since(w.began), r.number, e.name, newest)
+		return
 	}
-	e.arrived[s] = append(e.arrived[s], r)
+	e.newest[s] = r.number
 }
 
 // wasFineLocked reports whether the bucket has worked since some time before from, so that no failure is left over.
