@@ -83,7 +83,7 @@ func (t *Table) FirstStored() func(*record.Record) time.Time {
 		}
 		envelopes := parsers.Get().(*uplink.Envelopes)
 		defer parsers.Put(envelopes)
-		first, err := envelopes.Parse(r.Payload)
+		first, err := envelopes.Parse(FromEnvelope(r.Payload))
 		if err != nil || first.Appended == 0 { // the sink reports the error
 			return r.Appended
 		}

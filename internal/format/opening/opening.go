@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/field"
@@ -48,6 +49,7 @@ type Table struct {
 	routes   [math.MaxUint8 + 1]route
 
 	largeSlot chan struct{} // see lease
+	ends      *sync.Map     // see Fit
 }
 
 type route struct {
@@ -69,7 +71,7 @@ func HostName(configured string) string {
 func NewTable(instance uint64, routes []Route) *Table {
 	host := HostName("")
 	kinds := map[Form]record.Kind{FileLine: record.KindFileLine, Request: record.KindRequest}
-	t := &Table{instance: instance, hop: uplink.Hop("", instance), largeSlot: make(chan struct{}, 1)}
+	t := &Table{instance: instance, hop: uplink.Hop("", instance), largeSlot: make(chan struct{}, 1), ends: new(sync.Map)}
 	t.heads.Value = headOf
 	for n := range t.routes {
 		var r Route
@@ -102,7 +104,7 @@ func (t *Table) IsForwarded(source record.Source) bool { return t.routes[source]
 
 // withKey returns the table for a sink that authenticates with that key.
 func (t *Table) withKey(key string) *Table {
-	keyed := &Table{instance: t.instance, hop: uplink.Hop(key, t.instance), routes: t.routes}
+	keyed := &Table{instance: t.instance, hop: uplink.Hop(key, t.instance), routes: t.routes, ends: t.ends}
 	keyed.heads.Value = headOf
 	for n := range keyed.routes {
 		keyed.routes[n].origin.Via = keyed.hop
@@ -167,7 +169,16 @@ func (o *Opener) unwrap(r *record.Record) (moved bool, err error) {
 		}
 		return false, nil
 	}
-	first, err := o.envelopes.Parse(r.Payload)
+	enveloped, err := withEnd(r.Payload, o.table.ends)
+	if err != nil {
+		return false, err
+	}
+	return o.unwrapForwarded(r, enveloped)
+}
+
+// unwrapForwarded gives r the origin and the payload that enveloped has.
+func (o *Opener) unwrapForwarded(r *record.Record, enveloped []byte) (moved bool, err error) {
+	first, err := o.envelopes.Parse(enveloped)
 	if err != nil {
 		return false, err
 	}

@@ -3,6 +3,7 @@
 package fleet
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,10 +12,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/test/launch"
@@ -36,10 +39,13 @@ type deployment struct {
 	arrived ledger.Arrived
 	// order has the payloads that the endpoint has accepted, in that order.
 	order []string
+	// ids has the latest id of each of them.
+	ids map[string]string
 }
 
 func newDeployment(t *testing.T, bucketURL string, env ...string) *deployment {
 	d := &deployment{t: t, bucketURL: bucketURL, env: append(memorys3.Environment(), env...), isDown: true}
+	d.ids = map[string]string{}
 	d.endpoint = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		d.mu.Lock()
@@ -52,7 +58,9 @@ func newDeployment(t *testing.T, bucketURL string, env ...string) *deployment {
 			w.WriteHeader(http.StatusBadRequest)
 			return
 		}
-		d.arrived.Deliver(string(body), ledger.Delivery{ID: strings.Trim(r.Header.Get("Idempotency-Key"), `"`)})
+		id := strings.Trim(r.Header.Get("Idempotency-Key"), `"`)
+		d.arrived.Deliver(string(body), ledger.Delivery{ID: id})
+		d.ids[string(body)] = id
 		d.order = append(d.order, string(body))
 	}))
 	t.Cleanup(d.endpoint.Close)
@@ -247,23 +255,78 @@ func TestAStopWithoutTheBucketFails(t *testing.T) {
 	p.push("a").wantStop(1, "the hand-off is incomplete", "records_not_copied=1", "records_handed_off=0")
 }
 
-// An adopter stores a record together with its origin, for which one of the maximum size leaves no room.
-func TestAStopFailsIfNoWeirCanAdoptARecord(t *testing.T) {
-	t.Parallel()
-	d, _ := newDeploymentInMemory(t)
-	p := d.newPod(d.config("api")).push("a", strings.Repeat("x", record.MaxBytes), "b")
-	p.awaitCopies()
-	p.wantStop(1, "the hand-off is incomplete", "too large for another weir", "records_handed_off=3")
+// largestRecord returns a payload that leaves no room for its origin in an adopter's WAL, even with compression.
+func largestRecord() string {
+	payload := make([]byte, record.MaxBytes)
+	rand.Read(payload)
+	return strings.ReplaceAll(string(payload), "\n", " ")
+}
 
-	// After a restart, weir knows its objects only by their names.
-	p.start(d.config("api"))
-	p.awaitCopies()
-	p.wantStop(1, "too large for another weir")
+// adoptLargest returns an adopter whose WAL has a payload between two small ones, and the id of that payload's ack.
+func (d *deployment) adoptLargest(config, payload string) (adopter *handoffPod, id string) {
+	owner := d.newPod(config).push("a")
+	client := weir.New(weir.Options{Path: filepath.Join(owner.data(), "weir.sock")})
+	defer client.Close()
+	at, err := client.PushTracked(d.t.Context(), weir.Durable, []byte(payload))
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	owner.push("b").awaitCopies()
+	owner.wantStop(0, "records_handed_off=3")
+	adopter = d.newPod(config)
+	adopter.awaitHandoff("the adoption", func(h *admin.Handoff) bool { return h.AdoptedRecords >= 2 })
+	return adopter, at.ID.String()
+}
+
+func TestTheLargestRecordIsAdopted(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	config := "hostname = '" + strings.Repeat("h", 255) + "'\n" + d.config("api")
+	payload := largestRecord()
+	p, id := d.adoptLargest(config, payload)
+	p.want(0, id, "where "+id)
+	p.wantStop(0)
 
 	d.setDown(false)
-	p.start(d.config("api"))
+	p.start(config)
 	p.want(0, "everything is delivered\n", "drain wait --strict")
+	if !slices.Equal(d.order, []string{"a", payload, "b"}) {
+		t.Errorf("the endpoint got %.20q", d.order)
+	}
+	if got := d.ids[payload]; got != id {
+		t.Errorf("the record has arrived as %s, and was acked as %s", got, id)
+	}
+	wantEmpty(t, bucket)
+}
+
+func TestThePreviousReleaseSendsNoPartOfTheLargestRecord(t *testing.T) {
+	t.Parallel()
+	previous := launchtest.BuildRelease(t, "377ed397", "cmd/weir")
+	d, _ := newDeploymentInMemory(t)
+	config := strings.Replace(d.config("api"), "never_overtake = true\n", "", 1)
+	payload := largestRecord()
+	p, id := d.adoptLargest(config, payload)
 	p.wantStop(0)
+
+	d.setDown(false)
+	handoff := fmt.Sprintf("[handoff]\nurl = %q\ninterval = '100ms'\n", d.bucketURL)
+	weirtest.WriteFile(t, filepath.Join(p.dir, "weir.toml"), strings.Replace(config, handoff, "", 1))
+	cmd := exec.Command(previous, "run")
+	cmd.Env = p.command().Env
+	p.Process = launchtest.Start(t, cmd)
+	p.Await("the dead letter", func() bool {
+		var st admin.Status
+		return p.call("/api/v1/status", &st) == nil && st.Sinks[0].Balance.Dead == 1
+	})
+	p.Stop()
+	p.want(0, "upgrade weir", "deadletter list")
+	p.want(0, `"is_shortened":true`, "deadletter export --one-payload")
+	p.want(0, id, "deadletter show "+id)
+
+	d.newPod(config).want(0, "everything is delivered\n", "drain wait --strict")
+	if len(d.ids) != 3 || d.ids[payload] != id {
+		t.Errorf("the endpoint got %.20q", d.order)
+	}
 }
 
 func TestADiscardDeletesTheObjects(t *testing.T) {

@@ -48,7 +48,10 @@ func FindOwnIDs(stores []LetterStore, opener *opening.Opener, texts ...string) O
 	for i, s := range stores {
 		for letter, err := range s.List() {
 			restored := letter.Record
-			if err != nil || opener.Restore(&restored) != nil || restored.ID == letter.ID {
+			if err == nil {
+				_, err = opener.Identify(&restored)
+			}
+			if err != nil || restored.ID == letter.ID {
 				continue // it has no other id that anyone could know
 			}
 			digits := hex.EncodeToString(restored.ID[:])

@@ -73,15 +73,21 @@ type firstWeir struct {
 	Host     string    `json:"host"`
 	Source   string    `json:"source"`
 	Peer     string    `json:"peer"`
+	// IsShortened says that the payload is shown as it is stored, because its end is not on the disk.
+	IsShortened bool `json:"is_shortened,omitempty"`
 }
 
 // unwrap returns the payload of a stored record, and its origin if it was forwarded. One that cannot be opened is
 // shown as it is.
 func unwrap(opener *opening.Opener, stored record.Record) ([]byte, *firstWeir) {
 	r := stored
-	err := opener.Restore(&r)
-	if err != nil || len(r.Payload) == len(stored.Payload) {
+	isWhole, err := opener.Identify(&r)
+	isForwarded := !isWhole || len(r.Payload) != len(stored.Payload)
+	if err != nil || !isForwarded {
 		return stored.Payload, nil
 	}
-	return r.Payload, &firstWeir{r.ID, r.Segment, r.Index, r.Appended, r.Origin.Host, r.Origin.Source, r.Origin.Peer}
+	return r.Payload, &firstWeir{
+		ID: r.ID, Segment: r.Segment, Index: r.Index, Appended: r.Appended,
+		Host: r.Origin.Host, Source: r.Origin.Source, Peer: r.Origin.Peer, IsShortened: !isWhole,
+	}
 }

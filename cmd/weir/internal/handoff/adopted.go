@@ -62,6 +62,17 @@ type slot struct {
 	isInLog    bool
 	number     tracking.Number
 	isFinished bool
+	// release, unless it is nil, frees what the copy needs in memory.
+	release func()
+}
+
+// dropCopy is called once the copy in the log is no longer to be sent.
+func (s *slot) dropCopy() {
+	s.isInLog = false
+	if s.release != nil {
+		s.release()
+		s.release = nil
+	}
 }
 
 func (o *adoptedObject) path() string { return o.backlog.name.path(o.name) }
@@ -157,7 +168,7 @@ func (b *adoptedBacklog) readAgain() {
 	b.taken = nil
 	for _, o := range b.unread {
 		for _, s := range o.slots {
-			s.isInLog = false
+			s.dropCopy()
 		}
 	}
 	b.sortUnread()

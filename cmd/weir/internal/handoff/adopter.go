@@ -162,7 +162,7 @@ func (a *adopter) collect(ctx context.Context) error {
 			continue
 		}
 		delete(a.slots, number)
-		s.isInLog = false
+		s.dropCopy()
 		s.isFinished = true
 		o := s.object
 		o.unfinished--
@@ -208,12 +208,14 @@ func (a *adopter) withdraw(o *adoptedObject) {
 	var numbers []tracking.Number
 	for _, s := range o.slots {
 		if s.isInLog {
-			s.isInLog = false
 			numbers = append(numbers, s.number)
 			delete(a.slots, s.number)
 		}
 	}
 	a.term.Withdraw(numbers...)
+	for _, s := range o.slots {
+		s.dropCopy()
+	}
 }
 
 func (a *adopter) leave(b *adoptedBacklog, why parting) {

@@ -26,7 +26,6 @@ const (
 var (
 	errHiddenRecords = errors.New("some records cannot be read, for want of a key or because of a read error")
 	errSkipped       = errors.New("some records could not be read from the data directory")
-	errUnadoptable   = errors.New("a record is too large for another weir to adopt: only this directory can deliver it")
 )
 
 // copier keeps a copy of the records that wait for one sink in the bucket. It alternates between a look at the sink,
@@ -353,9 +352,6 @@ func (c *copier) finish(ctx context.Context) {
 	}
 	if !c.figures().isComplete {
 		return
-	}
-	if c.hasUnadoptable() { // The other records are safe, so the leases are given up all the same.
-		c.publishStop(false, errUnadoptable)
 	}
 	for _, b := range c.backlogs {
 		c.trouble.note(c, persist(ctx, cleanup, b.lease.release))

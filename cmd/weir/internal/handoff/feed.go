@@ -172,13 +172,11 @@ func (a *adopter) load(ctx context.Context, b *adoptedBacklog) error {
 	body := o.body
 	o.body = nil
 	records, err := a.codec.decode(body, o.name.records)
-	if err == nil {
-		o.payloads, err = enveloped(records)
-	}
 	if err != nil {
 		a.refuse(o, err)
 		return nil
 	}
+	o.payloads = enveloped(records)
 	o.keyID = keyIDOf(body)
 	if !o.isRead() {
 		o.makeSlots()
@@ -287,7 +285,7 @@ func (a *adopter) append(b *adoptedBacklog, most int) (bool, error) {
 		b.unread = b.unread[1:]
 		return true, nil
 	}
-	first, err := a.term.Append(payloads...)
+	err := a.store(slots, payloads)
 	if errors.Is(err, wab.ErrFull) || errors.Is(err, wab.ErrNoSpace) {
 		a.counts.waitsFor = admin.AdoptionWaitsForRoom
 		return false, nil
@@ -295,13 +293,37 @@ func (a *adopter) append(b *adoptedBacklog, most int) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("store adopted records: %w", err)
 	}
+	a.windowBytes += bytes
+	a.counts.records += uint64(len(slots))
+	a.sink.Delivery.EndLinger() // They have waited long enough, and no more come until they are finished.
+	return true, nil
+}
+
+// store appends a copy for each slot to the log, or none.
+func (a *adopter) store(slots []*slot, payloads [][]byte) (err error) {
+	defer func() {
+		if err == nil {
+			return
+		}
+		for _, s := range slots {
+			s.dropCopy()
+		}
+	}()
+	stored := make([][]byte, len(slots))
+	for i, s := range slots {
+		stored[i], s.release, err = a.records.Fit(payloads[i])
+		if err != nil {
+			return err
+		}
+	}
+	first, err := a.term.Append(stored...)
+	if err != nil {
+		return err
+	}
 	for i, s := range slots {
 		s.isInLog = true
 		s.number = first + tracking.Number(i)
 		a.slots[s.number] = s
 	}
-	a.windowBytes += bytes
-	a.counts.records += uint64(len(slots))
-	a.sink.Delivery.EndLinger() // They have waited long enough, and no more come until they are finished.
-	return true, nil
+	return nil
 }

@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -39,7 +41,7 @@ func goldenRecords() (stored []record.Record) {
 	})
 	ofEdge := record.Origin{Host: "edge-1", Source: "socket", Peer: "edge", Via: "12345678"}
 	positioned := &uplink.Head{Origin: ofEdge, Segment: "shard_01/seg_00000002-00000000000000cd.wab.sealed"}
-	forwarded, _ := enveloped([]uplink.Record{
+	forwarded := enveloped([]uplink.Record{
 		{Head: positioned, Index: 9, Appended: 1_700_000_000e9, Payload: []byte("from an edge")},
 		{Head: &uplink.Head{Origin: ofEdge}, Payload: []byte("a message without an id or a time")},
 	})
@@ -61,6 +63,9 @@ func describeOpened(t *testing.T, table *opening.Table, stored []record.Record) 
 			t.Fatal(err)
 		}
 		o := r.Origin
+		if len(r.Payload) > 1<<10 {
+			r.Payload = fmt.Appendf(nil, "%d bytes with the checksum %x", len(r.Payload), checksumOf(r.Payload))
+		}
 		text += fmt.Sprintf("%s %s host=%s source=%s peer=%s kind=%d hops=%d %q\n", r.ID,
 			r.Appended.UTC().Format(time.RFC3339), o.Host, o.Source, o.Peer, o.Kind, len(o.Via)/uplink.HopBytes, r.Payload)
 	}
@@ -73,15 +78,16 @@ func describeAdopted(t *testing.T, object []byte, count int) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	payloads, err := enveloped(records)
-	if err != nil {
-		t.Fatal(err)
-	}
+	adopter := opening.NewTable(2, goldenRoutes).OnHost("adopter")
 	var stored []record.Record
-	for _, payload := range payloads {
+	for _, payload := range enveloped(records) {
+		payload, _, err := adopter.Fit(payload)
+		if err != nil || len(payload) > record.MaxBytes {
+			t.Fatalf("the copy has %d bytes: %v", len(payload), err)
+		}
 		stored = append(stored, record.Record{Source: record.Source(len(goldenRoutes) - 1), Payload: payload})
 	}
-	return describeOpened(t, opening.NewTable(2, goldenRoutes).OnHost("adopter"), stored)
+	return describeOpened(t, adopter, stored)
 }
 
 func TestEachKindOfRecordArrivesAsItsOwnerWouldSendIt(t *testing.T) {
@@ -109,6 +115,30 @@ func TestEachKindOfRecordArrivesAsItsOwnerWouldSendIt(t *testing.T) {
 	for name, content := range files {
 		if err := os.WriteFile(filepath.Join(*writesGolden, name), content, 0o644); err != nil {
 			t.Fatal(err)
+		}
+	}
+}
+
+func TestTheLargestRecordOfEachKindArrivesAsItsOwnerWouldSendIt(t *testing.T) {
+	testtier.Extended(t)
+	owner := opening.NewTable(1, goldenRoutes).OnHost(strings.Repeat("h", uplink.MaxNameBytes))
+	for _, r := range goldenRecords() {
+		padding := strings.Repeat("x", record.MaxBytes-len(r.Payload))
+		start, end, _ := strings.Cut(string(r.Payload), "a line")
+		if end == "" {
+			r.Payload = []byte(start + padding)
+		} else {
+			r.Payload = []byte(start + "a line" + padding + end)
+		}
+		r.ID = record.ComputeID(r.Segment, r.Index, r.Payload)
+		records, err := portable(owner, []record.Record{r})
+		if err != nil || fitting(records) != 1 {
+			t.Fatalf("a record of %s cannot be copied: %v", goldenRoutes[r.Source].Source, err)
+		}
+		object := (&codec{keys: func() [][]byte { return testKeys }}).encode(records)
+		want := describeOpened(t, owner, []record.Record{r})
+		if got := describeAdopted(t, object, 1); got != want {
+			t.Errorf("the adopter sends\n%s\nand the owner\n%s", got, want)
 		}
 	}
 }

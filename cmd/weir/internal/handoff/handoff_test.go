@@ -673,6 +673,29 @@ func TestDeadLettersTravelWithoutTheirNeighborsAndShareALease(t *testing.T) {
 	})
 }
 
+func TestADeadLetterOfTheLargestSizeTravels(t *testing.T) {
+	testtier.Extended(t)
+	simulate(t, 1, func(w *world) {
+		w.endpoints[0].rejects = true
+		p := w.start()
+		w.padding = strings.Repeat("x", record.MaxBytes-len(`{"key":"k4","n":0,"text":"confidential "}`))
+		p.pushRejected()
+		w.padding = ""
+		isDead := func() bool {
+			p.push(1) // A record dies only while others are accepted.
+			return p.engine.Deliveries[0].Undelivered().Letters(deadletter.Dead) == 1
+		}
+		w.await("the owner's letter", time.Minute, isDead)
+		p.stop()
+		p = w.start()
+		w.await("the adopter's letter", time.Minute, isDead)
+		w.locked(func() { w.endpoints[0].rejects = false })
+		p.requeueDead()
+		w.settle(time.Minute)
+		w.wantDuplicates(0)
+	})
+}
+
 func TestAdoptionWaitsWhileTheQueueIsHalfFull(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.endpoints[0].rejects = true
@@ -690,14 +713,7 @@ func TestAdoptionWaitsWhileTheQueueIsHalfFull(t *testing.T) {
 		})
 
 		w.locked(func() { w.endpoints[0].rejects = false })
-		letters := p.engine.Deliveries[0].Letters
-		var ids []record.ID
-		for letter, err := range letters.InLogOrder(deadletter.Dead) {
-			w.must(err)
-			ids = append(ids, letter.ID)
-		}
-		_, err := letters.Requeue(context.Background(), ids...)
-		w.must(err)
+		p.requeueDead()
 		w.settle(time.Minute)
 	})
 }

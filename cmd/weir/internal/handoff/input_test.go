@@ -15,7 +15,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 // These tests put things into the bucket that no weir has written.
@@ -57,19 +56,18 @@ func TestAnUnusableObjectIsReportedAndStays(t *testing.T) {
 		// stopsBacklog is true if the later objects are left to a weir that can read this one.
 		stopsBacklog bool
 	}{
-		"empty":              {object: []byte{}, reason: "not an object of weir's"},
-		"foreign":            {object: []byte("<html>"), reason: "not an object of weir's"},
-		"only a magic":       {object: []byte(magic), reason: "ends too early"},
-		"cut":                {object: valid[:len(valid)-5], reason: "checksum"},
-		"flipped":            {object: withByte(valid, 30, ^valid[30]), reason: "checksum"},
-		"tampered":           {object: tampered, reason: "changed after it was encrypted"},
-		"oversized":          {object: make([]byte, maxObjectBytes+1), reason: "larger than the limit of 18 MiB"},
-		"announced bomb":     {object: plainObject(1, 1<<32-1, bomb), reason: "the limit is 17825792"},
-		"hidden bomb":        {object: plainObject(1, 100, bomb), reason: "the batch is damaged"},
-		"many records":       {object: plainObject(1<<32-1, 100, nil), reason: "its name says 1"},
-		"the largest record": {object: oneRecord(make([]byte, record.MaxBytes)), reason: "with its origin"},
-		"later":              {object: withByte(valid, versionAt, 2), reason: "has version 2", stopsBacklog: true},
-		"another key":        {object: oneRecord([]byte("x"), testKeys[1]), reason: "needs the key", stopsBacklog: true},
+		"empty":          {object: []byte{}, reason: "not an object of weir's"},
+		"foreign":        {object: []byte("<html>"), reason: "not an object of weir's"},
+		"only a magic":   {object: []byte(magic), reason: "ends too early"},
+		"cut":            {object: valid[:len(valid)-5], reason: "checksum"},
+		"flipped":        {object: withByte(valid, 30, ^valid[30]), reason: "checksum"},
+		"tampered":       {object: tampered, reason: "changed after it was encrypted"},
+		"oversized":      {object: make([]byte, maxObjectBytes+1), reason: "larger than the limit of 18 MiB"},
+		"announced bomb": {object: plainObject(1, 1<<32-1, bomb), reason: "the limit is 17825792"},
+		"hidden bomb":    {object: plainObject(1, 100, bomb), reason: "the batch is damaged"},
+		"many records":   {object: plainObject(1<<32-1, 100, nil), reason: "its name says 1"},
+		"later":          {object: withByte(valid, versionAt, 2), reason: "has version 2", stopsBacklog: true},
+		"another key":    {object: oneRecord([]byte("x"), testKeys[1]), reason: "needs the key", stopsBacklog: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 1, func(w *world) {

@@ -42,8 +42,6 @@ type ownObject struct {
 	hasFinished bool
 	// isUnverified is true for an object that a listing has shown. Its claim is inferred from its name.
 	isUnverified bool
-	// isUnadoptable is true if its record is known to be too large for an adopter's log.
-	isUnadoptable bool
 	// replacedInLook is the number of the last look after which a replacement was begun, or has proved impossible.
 	replacedInLook uint64
 	// isDisowned is true if the disk may have lost some of its records. Its claim then stays as it is.

@@ -51,28 +51,14 @@ func portable(table *opening.Table, stored []record.Record) ([]uplink.Record, er
 	return records, nil
 }
 
-// exceedsAdoption reports whether enveloped may refuse the records of an object. A large record is always the first.
-func exceedsAdoption(records []uplink.Record) bool {
-	if len(records) == 0 {
-		return false
-	}
-	var envelopes uplink.Envelopes
-	first := &records[0]
-	return envelopes.Size(first)+len(first.Payload) > record.MaxBytes
-}
-
-// enveloped returns the payloads with which the adopter's log stores records.
-func enveloped(records []uplink.Record) ([][]byte, error) {
+// enveloped returns each record in its envelope. The result may be larger than the log allows; see opening.Table.Fit.
+func enveloped(records []uplink.Record) [][]byte {
 	payloads := make([][]byte, len(records))
 	var envelopes uplink.Envelopes
 	for i := range records {
 		r := &records[i]
 		payload := make([]byte, 0, envelopes.Size(r)+len(r.Payload))
 		payloads[i] = append(envelopes.Append(payload, r), r.Payload...)
-		if len(payloads[i]) > record.MaxBytes {
-			return nil, fmt.Errorf("it has a record that takes %d bytes with its origin, and the limit is %d",
-				len(payloads[i]), record.MaxBytes)
-		}
 	}
-	return payloads, nil
+	return payloads
 }

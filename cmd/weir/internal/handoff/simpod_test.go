@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine"
 	"github.com/weir-agent/weir/internal/engine/tracking"
 	"github.com/weir-agent/weir/internal/format/opening"
@@ -203,6 +204,18 @@ func (p *pod) pushOne(key int, isRejected bool) {
 	address, index := ticket.Coordinate(0)
 	w.locked(func() { r.ackedID = record.ComputeID(address, index, []byte(r.payload)) })
 	p.volume.pushed = append(p.volume.pushed, r)
+}
+
+// requeueDead requeues the dead letters of the first sink.
+func (p *pod) requeueDead() {
+	letters := p.engine.Deliveries[0].Letters
+	var ids []record.ID
+	for letter, err := range letters.InLogOrder(deadletter.Dead) {
+		p.w.must(err)
+		ids = append(ids, letter.ID)
+	}
+	_, err := letters.Requeue(context.Background(), ids...)
+	p.w.must(err)
 }
 
 // freeze makes the pod's calls to the bucket and the endpoints wait, whatever their deadlines.

@@ -249,31 +249,10 @@ func (c *copier) addObject(shard int, part account.Part, records []uplink.Record
 	body := c.codec.encode(records)
 	o := &ownObject{
 		backlog: c.currentBacklog(), name: name, claim: part.Seen, body: body, keyID: keyIDOf(body),
-		createdAt: c.marks.latest().at, isUnadoptable: exceedsAdoption(records),
+		createdAt: c.marks.latest().at,
 	}
 	c.objects = append(c.objects, o)
 	return o
-}
-
-// hasUnadoptable reports whether a waiting record is too large for any other weir. Such a record has its own object.
-// The name of an object does not show the size, so the single records of an earlier run are read from the disk.
-func (c *copier) hasUnadoptable() bool {
-	var unknown []objectName
-	for _, o := range c.objects {
-		switch {
-		case len(o.claim) == 0:
-		case o.isUnadoptable:
-			return true
-		case o.isUnverified && o.name.records == 1:
-			unknown = append(unknown, o.name)
-		}
-	}
-	// The log is fast to read only in its order.
-	slices.SortFunc(unknown, func(a, b objectName) int { return cmp.Compare(a.String(), b.String()) })
-	return slices.ContainsFunc(unknown, func(name objectName) bool {
-		_, records := c.read(name.shard, name.positions())
-		return exceedsAdoption(records)
-	})
 }
 
 // runOf returns the run of the log that has written all the records, or 0.

@@ -139,7 +139,7 @@ func Find(ctx context.Context, q Query, o Options) (Result, error) {
 // match returns the entry for a stored record, or nil if it is not wanted.
 func (s *search) match(stored *record.Record) *Record {
 	first := *stored
-	_ = s.opener.Restore(&first) // then it is searched as it is stored
+	_, _ = s.opener.Identify(&first) // then it is searched as it is stored
 	named := s.query.names(first.Coordinate) || s.query.names(stored.Coordinate) || s.query.namesItemOf(first)
 	if !named && !s.query.describes(first) {
 		return nil

@@ -270,7 +270,7 @@ func (p *Plan) collectRefused(refused *deadletter.Store) (problems []string, err
 		}
 		count++
 		if count <= maxProblems {
-			_ = opener.Restore(&letter.Record) // then it keeps the id that this log gave it
+			_, _ = opener.Identify(&letter.Record) // then it keeps the id that this log gave it
 			problems = append(problems, fmt.Sprintf("  %s: %s", letter.ID, sinks.CleanReason(letter.Reason)))
 		}
 	}
