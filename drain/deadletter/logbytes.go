@@ -1,6 +1,9 @@
 package deadletter
 
-import "github.com/weir-agent/weir/wab/segment"
+import (
+	"github.com/weir-agent/weir/internal/delivery/autorequeue"
+	"github.com/weir-agent/weir/wab/segment"
+)
 
 // A limit on a backlog is in bytes of the write-ahead log, and must not be reached sooner because records have moved
 // to the store. A letter does not say what its record took there, so Amount.LogBytes is an estimate from the letter's
@@ -25,6 +28,7 @@ func entryOf(l *Letter, at uint32) keyedEntry {
 		at: at, bytes: uint32(letterBytes(l)), logBytes: uint32(segment.RecordBytesFrom(l.Source, len(l.Payload))),
 		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l), kind: l.Kind(),
 		source: l.Source, index: uint32(l.Index), segment: segmentNumber(l.Segment),
+		isAutoRequeued: autorequeue.IsMarked(l.Reason),
 	}}
 }
 

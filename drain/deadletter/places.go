@@ -6,13 +6,16 @@ import (
 
 	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/letterindex"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // placeIndex lets the engine find letters by their places in the log.
-type placeIndex = hidden.Field[letterindex.Index[Letter]]
+type placeIndex = hidden.Field[letterindex.Index[Letter, record.ID]]
 
 func (s *Store) offerPlaces() {
-	hidden.Set(s, letterindex.Index[Letter]{Changes: s.countChanges, Places: s.places, Read: s.readAnyKind})
+	hidden.Set(s, letterindex.Index[Letter, record.ID]{
+		Changes: s.countChanges, Places: s.places, Read: s.readAnyKind, AutoRequeue: s.autoRequeue,
+	})
 }
 
 // segmentNumber returns the number in a segment's address, or 0. It runs for each letter that is stored or loaded, so

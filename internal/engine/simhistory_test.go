@@ -108,6 +108,9 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"a withdrawn letter follows the first of its key":    9100212,
 		"copies in a segment that the log has yet to read":   52,
 		"damage to letters, and a crash before a removal":    9200903,
+		"a parked record moves twice":                        9300268,
+		"a letter in doubt is requeued, and then moves":      9300403,
+		"a copy of a record that is dead at a removed sink":  9301128,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, order := range turntest.Orders(testtier.Size(1, 5)) { // a bug may depend on the order of goroutines

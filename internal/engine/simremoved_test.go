@@ -131,3 +131,61 @@ func TestAnUnreadableCursorOfAnotherSinkCausesNoReportOfALoss(t *testing.T) {
 		}
 	})
 }
+
+// pushUntil pushes a record of a new key every few seconds, because a sink blames a record only if it accepts others.
+func pushUntil(w *world, isDone func() bool) {
+	for key := 2; !isDone(); key += 2 {
+		if key > 200 {
+			w.t.Fatal("the DLQs never get those letters")
+		}
+		w.must(w.push(w.newEvents(0, key)))
+		time.Sleep(5 * time.Second)
+	}
+}
+
+func restartWith(w *world, endpoints ...*endpoint) {
+	w.must(w.stop())
+	w.configure(endpoints...)
+	w.must(w.start())
+	time.Sleep(time.Second)
+}
+
+// The first move makes it a requeued letter, but nobody has asked for its record again.
+func TestAParkedRecordThatMovesTwiceIsNotRepeated(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		unordered := func() *endpoint { return w.newEndpoint(drain.Options{}, sinks.Abilities{}) }
+		kept, broken, replacement := unordered(), unordered(), unordered()
+		broken.refuses[0] = 500
+		replacement.outage = unreachable
+		w.configure(kept, broken)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 0)))
+		pushUntil(w, func() bool { return w.letters(deadletter.Failed) > 0 })
+		restartWith(w, kept, replacement)
+		if n := w.letters(deadletter.Requeued); n != 1 {
+			w.t.Fatalf("%d letters are requeued, want 1", n)
+		}
+		restartWith(w, kept)
+		w.settle()
+	})
+}
+
+// The added sink gets no copy of the dead letter, but it gets one of the other sink's letter for the same record.
+func TestARequeueRewindsNoSinkThatHasHadACopyOfTheRecord(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		keyed := func() *endpoint { return w.newEndpoint(drain.Options{OrderKey: "{.key}"}, sinks.Abilities{}) }
+		removed, kept, added := keyed(), keyed(), keyed()
+		removed.refuses[0] = 400
+		kept.refuses[0] = 500
+		w.configure(removed, kept)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 0)))
+		pushUntil(w, func() bool { return w.letters(deadletter.Dead) > 0 && w.letters(deadletter.Failed) > 0 })
+		restartWith(w, kept)
+		restartWith(w, kept, added)
+		if !w.hasArrived(added, w.events[0]) {
+			w.t.Fatal("the added sink has got no copy")
+		}
+		w.settle()
+	})
+}

@@ -2,6 +2,8 @@
 // had in the write-ahead log. A deadletter.Store has an Index as a hidden field, so this adds nothing to its API.
 package letterindex
 
+import "context"
+
 // Key identifies a letter in its store.
 type Key = [16]byte
 
@@ -14,8 +16,9 @@ type Place struct {
 	Source  uint8
 }
 
-// Index has the functions of a store whose letters have the type L. They are safe for concurrent use.
-type Index[L any] struct {
+// Index has the functions of a store whose letters have the type L, and ids of the type ID. They are safe for
+// concurrent use.
+type Index[L, ID any] struct {
 	// Changes returns a number that rises whenever a letter enters or leaves the store. It does no I/O.
 	Changes func() uint64
 	// Places returns the places of all letters, in no order. It does no I/O.
@@ -23,4 +26,6 @@ type Index[L any] struct {
 	// Read reads the letters of a prefix of keys: at least one, and then as many as fit into maxBytes. An element is
 	// nil if its letter has left the store or cannot be read. In the second case, the error says why.
 	Read func(keys []Key, maxBytes int) ([]*L, error)
+	// AutoRequeue requeues the dead and failed letters among ids, as package autorequeue describes.
+	AutoRequeue func(ctx context.Context, ids ...ID) error
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // A sink that is added, or gains a source, starts at the log's cursor. That has passed the records that wait in the
@@ -53,7 +54,7 @@ func (a *Account) AwaitsBackfill() bool {
 // says that there is no other origin. Unless it is done, call it again with a new successor from Account.Successor.
 func (h *Successor) Backfill(ctx context.Context, origins []Origin, isComplete bool, room int64,
 ) (copied int, isDone bool, err error) {
-	b := backfill{to: h, isComplete: isComplete && h.keepsOrder, left: map[int]tally.Ranges{}}
+	b := backfill{to: h, isComplete: isComplete && h.keepsOrder, left: map[record.ID]place{}}
 	if !h.keepsOrder {
 		origins = nil
 	}
@@ -105,8 +106,8 @@ type backfill struct {
 	to         *Successor
 	end        place // of this part
 	copied     int
-	left       map[int]tally.Ranges // the letters that were not copied, by shard
-	isComplete bool                 // no other letter can have been missed
+	left       map[record.ID]place // the records that no origin has given a copy of
+	isComplete bool                // no other letter can have been missed
 }
 
 func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
@@ -126,12 +127,12 @@ func (b *backfill) copyFrom(ctx context.Context, from Origin) error {
 		case !b.to.placeOf(&l).isBefore(b.end), !b.to.Lacks(&l), own.opts.Letters.Has(l.ID):
 			continue
 		case !b.to.copiesKind(l.Kind(), from):
-			shard, pos, _ := b.to.places.Of(&l.Coordinate)
-			b.left[shard] = append(b.left[shard], tally.Run(pos, 1))
+			b.left[l.ID] = b.to.placeOf(&l)
 			continue
 		case l.Kind() == deadletter.Dead, l.Kind() == deadletter.Failed, l.Kind() == deadletter.Requeued:
 			l = b.to.inLine(l)
 		}
+		delete(b.left, l.ID) // an earlier origin can have the same record as a letter of another kind
 		chunk = append(chunk, l)
 		bytes += len(l.Payload)
 		if !own.isFullChunk(len(chunk), bytes) {
@@ -165,6 +166,17 @@ func (b *backfill) store(ctx context.Context, chunk []deadletter.Letter) error {
 	return nil
 }
 
+// leftIn returns the records of a shard that were not copied.
+func (b *backfill) leftIn(shard int) tally.Ranges {
+	var all tally.Ranges
+	for _, at := range b.left {
+		if at.shard == shard {
+			all = append(all, tally.Run(at.pos, 1))
+		}
+	}
+	return tally.Union(all)
+}
+
 // finish needs no sync. The copies are durable, and the tally is stored no later than the sink's first progress.
 func (b *backfill) finish() {
 	a := b.to.account
@@ -172,7 +184,7 @@ func (b *backfill) finish() {
 	defer a.mu.Unlock()
 	for _, s := range a.shards {
 		if b.isComplete {
-			s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: b.left[s.number]})
+			s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: b.leftIn(s.number)})
 		}
 		s.tally.EndBackfill(b.isComplete)
 		s.noteLocked()

@@ -114,7 +114,7 @@ func (b *backfill) finishPart() error {
 			reached = b.end.pos
 		}
 		if b.isComplete {
-			s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: b.left[s.number]})
+			s.addLocked(tally.Outcome{Kind: tally.Mixed, Ranges: b.leftIn(s.number)})
 		}
 		s.tally.NoteCopy(reached, b.isComplete)
 		s.noteLocked()

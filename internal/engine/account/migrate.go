@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
@@ -111,15 +112,17 @@ func (h *Successor) inherit(ctx context.Context, letters []deadletter.Letter) er
 		return nil
 	}
 	store := h.account.opts.Letters
-	var requeued []record.ID // that the store has already, perhaps as dead letters
-	var spilled []int        // the shard of each new one
+	var requeued, autoRequeued []record.ID // that the store has already, perhaps as dead letters
+	var spilled []int                      // the shard of each new one
 	for i := range letters {
 		l := &letters[i]
 		isKnown := store.Has(l.ID)
-		if isKnown && l.Kind() == deadletter.Requeued {
+		switch {
+		case isKnown && isAutoRequeued(l):
+			autoRequeued = append(autoRequeued, l.ID)
+		case isKnown && l.Kind() == deadletter.Requeued:
 			requeued = append(requeued, l.ID)
-		}
-		if !isKnown && l.Kind() == deadletter.Spilled {
+		case !isKnown && l.Kind() == deadletter.Spilled:
 			spilled = append(spilled, l.Shard)
 		}
 	}
@@ -132,5 +135,5 @@ func (h *Successor) inherit(ctx context.Context, letters []deadletter.Letter) er
 	if _, err := store.Requeue(ctx, requeued...); err != nil && !errors.Is(err, deadletter.ErrNotFound) {
 		return err
 	}
-	return nil
+	return hidden.Get(store).AutoRequeue(ctx, autoRequeued...)
 }

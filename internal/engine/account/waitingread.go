@@ -107,7 +107,7 @@ func (w *Waiting) readAt(shard int, at wab.Position, letters *letterCursor, foun
 
 // letterCursor reads letters a page at a time, for ascending positions.
 type letterCursor struct {
-	index    letterindex.Index[deadletter.Letter]
+	index    letterindex.Index[deadletter.Letter, record.ID]
 	maxBytes int
 	unread   []letterindex.Place
 	page     []*deadletter.Letter // of the first places in unread

@@ -22,7 +22,7 @@ import (
 // It is not safe for concurrent use, except where a method says so.
 type Waiting struct {
 	account *Account
-	letters letterindex.Index[deadletter.Letter]
+	letters letterindex.Index[deadletter.Letter, record.ID]
 	// ignores is true for the sources whose records are themselves copies.
 	ignores func(record.Source) bool
 
