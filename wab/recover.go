@@ -56,7 +56,7 @@ func (l loader) load(fresh bool) error {
 	if err != nil {
 		return err
 	}
-	past := lineage.Past{Lineage: state.Lineage, Next: state.Next, Synced: state.Synced}
+	past := lineage.Past{Lineage: state.Lineage, Next: state.Next, Synced: state.Synced, LastNumber: l.lastNumber}
 	state.Next = l.passSpares(state.Next, entries)
 	l.cursor.atStart = state
 	found, err := l.scanner().Read(entries)

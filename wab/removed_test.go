@@ -3,12 +3,14 @@ package wab_test
 import (
 	"errors"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
@@ -197,5 +199,62 @@ func TestClonesNeverShareAnID(t *testing.T) {
 	}
 	if want := backlog + 4*clones; len(ids) != want {
 		t.Errorf("got %d ids, want %d: the shared backlog plus one per new record", len(ids), want)
+	}
+}
+
+// Each start skips a segment number, which must not look like a further segment that is missing.
+func TestSegmentsRemovedWhileStoppedAreCountedExactlyIfThatCanBeKnown(t *testing.T) {
+	for name, c := range map[string]struct {
+		runs         []int // the number of segments that each run writes
+		removed      []int
+		wantsAtLeast bool
+	}{
+		"one within a run":                  {runs: []int{3}, removed: []int{1}},
+		"the first of an earlier run":       {runs: []int{1, 1, 1}, removed: []int{1}},
+		"the first of the last run":         {runs: []int{1, 2}, removed: []int{1}},
+		"the only one of the last run":      {runs: []int{2, 1}, removed: []int{2}},
+		"the first after idle runs":         {runs: []int{1, 0, 0, 2}, removed: []int{1}},
+		"two within a run":                  {runs: []int{4}, removed: []int{1, 2}, wantsAtLeast: true},
+		"the first two of the last run":     {runs: []int{1, 3}, removed: []int{1, 2}, wantsAtLeast: true},
+		"the first two of an earlier run":   {runs: []int{1, 2, 1}, removed: []int{1, 2}, wantsAtLeast: true},
+		"one on each side of a start":       {runs: []int{2, 2}, removed: []int{1, 2}, wantsAtLeast: true},
+		"the only ones of two earlier runs": {runs: []int{1, 1, 1, 1}, removed: []int{1, 2}, wantsAtLeast: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk, l := vfstest.NewDisk(), NewLedger()
+				for _, count := range c.runs {
+					log := open(t, disk)
+					for range count {
+						mustPush(t, l, log.Shards()[0], record.Durable, 100, 100, 100)
+						mustSeal(t, log.Shards()[0])
+					}
+					synctest.Wait() // the next segment is prepared
+					closeLog(t, log)
+				}
+				sealed := slices.DeleteFunc(disk.Names(), func(name string) bool { return !strings.HasSuffix(name, ".sealed") })
+				for _, i := range c.removed {
+					removeAll(t, disk, sealed[i])
+				}
+				closeLog(t, open(t, disk))
+
+				reports, err := quarantine.List(disk)
+				if err != nil {
+					t.Fatal(err)
+				}
+				var lost []int64
+				for _, report := range reports {
+					lost = append(lost, report.Lost)
+				}
+				slices.Sort(lost)
+				want := []int64{3}
+				if c.wantsAtLeast {
+					want = []int64{-1, 3}
+				}
+				if !slices.Equal(lost, want) {
+					t.Errorf("the reports count %v, want %v:%s", lost, want, reportTexts(t, disk))
+				}
+			})
+		})
 	}
 }

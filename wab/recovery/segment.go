@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/readback"
 	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/segment"
@@ -148,6 +149,7 @@ func (s *Scanner) Missing(end segfile.Position, has func(number uint64) bool) []
 			"is damaged or missing"
 	}
 	all := []segfile.Damage{s.missingReport(end.Segment, last)}
+	from, followsSegment := s.startOfGap(end.Segment, has)
 	// No footer refers to the earlier segments any more, so the cursor is the only evidence.
 	if cursor.Segment > 0 && cursor.Segment < end.Segment && !has(cursor.Segment) {
 		all = append(all, s.missingReport(cursor.Segment, segfile.Damage{
@@ -155,12 +157,13 @@ func (s *Scanner) Missing(end segfile.Position, has func(number uint64) bool) []
 			Reason: fmt.Sprintf("the segments from here to number %d are missing; the number of undelivered records "+
 				"is not known", end.Segment-1),
 		}))
-		if !hasAnyBetween(cursor.Segment, end.Segment, has) {
+		if !followsSegment {
 			return all
 		}
 	}
-	// Only the missing segment knew its predecessor. A start can skip a number, so the gap may have had no segment.
-	if from := startOfGap(cursor.Segment, end.Segment, has); from < end.Segment {
+	// Only the missing segment knew its predecessor. The lineage lacks the numbers that the last run has skipped
+	// after its start, so the gap may have had no segment.
+	if from < end.Segment {
 		all = append(all, s.missingReport(from, segfile.Damage{
 			FirstIndex: 1, Lost: -1,
 			Reason: fmt.Sprintf("the segments from here to number %d may be missing too; the number of undelivered "+
@@ -173,18 +176,22 @@ func (s *Scanner) Missing(end segfile.Position, has func(number uint64) bool) []
 // maxGap limits the search for the segment before a missing one, because the loss of a cursor skips many numbers.
 const maxGap = 1 << 16
 
-// startOfGap returns the lowest number above after from which no segment exists up to end.
-func startOfGap(after, end uint64, has func(number uint64) bool) uint64 {
-	from := end
-	for from-1 > after && end-from < maxGap && !has(from-1) {
-		from--
+// startOfGap returns the first of the segments that may be missing in a row up to end. It passes over the numbers that
+// had no segment according to the cursor's lineage. followsSegment is false if the search has ended at the cursor or at
+// its limit.
+func (s *Scanner) startOfGap(end uint64, has func(number uint64) bool) (from uint64, followsSegment bool) {
+	from = end
+	for range maxGap {
+		previous := lineage.Previous(s.Cursor.Lineage, from)
+		if previous <= s.Cursor.Next.Segment {
+			break
+		}
+		if has(previous) {
+			return from, true
+		}
+		from = previous
 	}
-	return from
-}
-
-func hasAnyBetween(after, end uint64, has func(number uint64) bool) bool {
-	from := startOfGap(after, end, has)
-	return from-1 > after && has(from-1)
+	return from, false
 }
 
 // missingReport completes the report for a missing segment. The name has only its number, because

@@ -41,10 +41,12 @@ type Segment struct {
 	Records uint64
 }
 
-// Past is what the log's stored cursor says about earlier runs. The fields are those of cursorfile.State.
+// Past is what a start knows about earlier runs. The fields without a comment are those of the stored cursorfile.State.
 type Past struct {
 	Lineage      Lineage
 	Next, Synced segfile.Position
+	// LastNumber is the highest segment number that may have been used. The new run writes only higher ones.
+	LastNumber uint64
 }
 
 // New returns the lineage of a run that has found these segments, and writes all later ones. It keeps what past knows
@@ -70,6 +72,10 @@ func New(past Past, found []Segment, run uint64) Lineage {
 		}
 		live = extend(live, spanOf(segment, past.Lineage))
 		previous = segment.Number
+	}
+	// A start skips the number of a segment that was only prepared. In a backlog, that must not look like a missing one.
+	if len(live) > 0 && past.LastNumber > previous {
+		live = append(live, span{run: noRun, last: past.LastNumber})
 	}
 	live = append(live, span{run: uint32(run), last: math.MaxUint64})
 	if excess := len(live) - liveSpans; excess > 0 {
@@ -159,9 +165,29 @@ func extend(spans []span, next span) []span {
 // Known reports whether l is not the zero value.
 func Known(l Lineage) bool { return len(l.spans) > 0 }
 
+// indexAt returns the index of the span of a segment number. If l is the zero value, there is no such span.
+func indexAt(l Lineage, number uint64) int {
+	i, _ := slices.BinarySearchFunc(l.spans, number, func(s span, n uint64) int { return cmp.Compare(s.last, n) })
+	return i
+}
+
+// Previous returns the highest number below the given one that may have a segment, or 0. The numbers in between
+// were skipped, or their segments were already gone when l was made.
+func Previous(l Lineage, number uint64) uint64 {
+	previous := max(number, 1) - 1
+	for previous > 0 && spanAt(l, previous).run == noRun {
+		i := indexAt(l, previous)
+		if i == 0 {
+			return 0
+		}
+		previous = l.spans[i-1].last
+	}
+	return previous
+}
+
 // spanAt returns the span of a segment number. If l is the zero value, that span accepts any run.
 func spanAt(l Lineage, number uint64) span {
-	i, _ := slices.BinarySearchFunc(l.spans, number, func(s span, n uint64) int { return cmp.Compare(s.last, n) })
+	i := indexAt(l, number)
 	if i == len(l.spans) {
 		return span{run: anyRun}
 	}
