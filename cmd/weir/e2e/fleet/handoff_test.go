@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	weir "github.com/weir-agent/weir/clients/go"
@@ -253,6 +255,46 @@ func TestAStopWithoutTheBucketFails(t *testing.T) {
 	p.want(1, "the backlogs in the bucket (list the bucket: ", "drain wait --timeout 1s")
 	p.want(1, "bucket may still hold delivered or dropped records", "erase --yes")
 	p.push("a").wantStop(1, "the hand-off is incomplete", "records_not_copied=1", "records_handed_off=0")
+
+	// The exit status is up to fail_if_undelivered, but the last line is an error in any case.
+	p.start(strings.Replace(d.config("api"), "fail_if_undelivered = true\n", "", 1))
+	p.wantStop(0, `level=ERROR msg="the hand-off is incomplete`, "level=ERROR msg=stopped records_remaining=1")
+}
+
+func TestTheStatusIsRedWhileAStopCannotCopy(t *testing.T) {
+	t.Parallel()
+	bucket := memorys3.Start(memorys3.Options{})
+	defer bucket.Close()
+	var isRepaired atomic.Bool
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isRepaired.Load() {
+			bucket.Config.Handler.ServeHTTP(w, r)
+		} else {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	t.Cleanup(front.Close)
+	d := newDeployment(t, front.URL+"/"+memorys3.Bucket+"/fleet")
+	p := d.newPod(strings.Replace(d.config("api"), "shutdown_timeout = '3s'", "shutdown_timeout = '10m'", 1))
+	awaitLevel := func(level string) {
+		p.Await("handoff_failing at the level "+level, func() bool {
+			var st admin.Status
+			isWanted := func(c admin.Condition) bool { return c.Name == "handoff_failing" && c.Level == level }
+			return p.call("/api/v1/status", &st) == nil && slices.ContainsFunc(st.Conditions, isWanted)
+		})
+	}
+	p.push("a", "b")
+	awaitLevel(admin.Warn)
+
+	p.Signal(syscall.SIGTERM)
+	awaitLevel(admin.Bad)
+	p.want(0, "weir is stopping, and cannot copy 2 records to the bucket.", "status")
+
+	isRepaired.Store(true)
+	const stopped = "level=INFO msg=stopped records_remaining=2 dead_letters=0 records_handed_off=2"
+	if status := p.AwaitExit(); status != 0 || !strings.Contains(p.Log.String(), stopped) {
+		t.Errorf("after the repair, the exit status is %d:\n%s", status, p.Log)
+	}
 }
 
 // largestRecord returns a payload that leaves no room for its origin in an adopter's WAL, even with compression.

@@ -45,6 +45,14 @@ func (j *judge) copies(h *admin.Handoff) {
 			Fact:   "weir is stopping, and could not copy " + uncopied + " to the bucket.",
 			Remedy: cause + "Keep the data directory, and start weir on it again",
 		})
+	case j.Stopping && h.Failure != "" && h.UncopiedRecords > 0:
+		// weir exits as soon as it gives up, so the operator must be told while it still tries.
+		j.add(admin.Condition{
+			Name: "handoff_failing", Level: admin.Bad,
+			Fact: "weir is stopping, and cannot copy " + uncopied + " to the bucket.",
+			Remedy: cause + "weir keeps trying until shutdown_timeout. Unless that succeeds, keep the data directory, " +
+				"and start weir on it again",
+		})
 	case h.Failure != "":
 		since := ""
 		if h.FailingSince != nil {

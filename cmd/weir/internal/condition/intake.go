@@ -14,9 +14,12 @@ import (
 func (j *judge) intake() {
 	st := j.st
 	if j.Stopping {
+		remedy := "It exits when its requests are answered, or after deliver_before_exit"
+		if st.Handoff != nil {
+			remedy = "It delivers for up to deliver_before_exit, copies the rest to the bucket, and then exits"
+		}
 		j.add(admin.Condition{
-			Name: "stopping", Level: admin.Warn, Fact: "weir is stopping, and takes no new records.",
-			Remedy: "It exits when its requests are answered, or after deliver_before_exit",
+			Name: "stopping", Level: admin.Warn, Fact: "weir is stopping, and takes no new records.", Remedy: remedy,
 		})
 		return
 	}

@@ -161,8 +161,9 @@ func (sd *shutdown) logStopped(r remains) {
 		attrs = append(attrs, "counts_incomplete", true)
 	}
 	level := slog.LevelInfo
+	lacksCopies := r.handedOff.isOn && !r.handedOff.isComplete
 	switch cfg := sd.settings.config(); {
-	case r.any() && cfg.FailIfUndelivered:
+	case r.any() && (cfg.FailIfUndelivered || lacksCopies):
 		level = slog.LevelError
 	case r.any() && cfg.DeliverBeforeExit > 0, len(r.Losses) > 0:
 		level = slog.LevelWarn
