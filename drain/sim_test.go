@@ -318,7 +318,7 @@ func (h *history) outage() {
 		_, before := parked[id]
 		passedBefore := h.passed(id) // by another tenant, and so deferred
 		followsItsKey := h.keyed() && l.Attempts == 0
-		return before || passedBefore || followsItsKey
+		return before || passedBefore || followsItsKey || h.isParkedOnArrival(a, &l)
 	})
 	if n := len(fresh); n > most && (!h.maySortOut(a) || most == 0) {
 		h.fail("quiet", "an outage set %d records aside, want at most %d", n, most)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -18,7 +19,7 @@ import (
 var keptKeySeeds = []uint64{43, 96, 112, 115, 139, 142, 147, 1301, 1367, 1538, 1624, 2516}
 
 // keptArrivalSeeds are those that draw TryOnArrival.
-var keptArrivalSeeds = []uint64{242208352, 242208542, 242208545}
+var keptArrivalSeeds = []uint64{242208352, 242208542, 242208545, 6368}
 
 // tracedKeySeeds is how many histories with keys TestTraces runs.
 const tracedKeySeeds = 80
@@ -75,6 +76,16 @@ func drawKeys(seed uint64, c *simConfig, e *simEndpoint) {
 }
 
 func (s *sim) keyed() bool { return s.e.keyOf != nil }
+
+// isParkedOnArrival reports whether try_on_arrival explains a letter. With that setting, an application's own refusals
+// are no outage: each record gets its attempt, and is then parked.
+func (s *sim) isParkedOnArrival(a *simAnswer, l *deadletter.Letter) bool {
+	hasOneRecordPerRequest := s.concurrency > 0
+	isSeries := s.e.isSeries(s.e.tenantOf(numberOf(&l.Record)))
+	applies := s.opts.TryOnArrival && hasOneRecordPerRequest && !isSeries
+	isFromApplication := a == &sim400 || a == &sim404 || a == &sim500
+	return applies && isFromApplication && l.Attempts > 0
+}
 
 // orderKey is what the records that keep their order have in common.
 type orderKey struct{ shard, tenant, key int }
