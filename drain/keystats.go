@@ -56,7 +56,7 @@ func (d *Drain) KeyStats() (st KeyStats) {
 		later := inLog[k.Shard][k.Hash]
 		delete(inLog[k.Shard], k.Hash)
 		st.noteQueue(KeyQueue{
-			Key: cmp.Or(k.Key, later.Key), Shard: k.Shard, Records: k.Letters + later.Records,
+			Key: cmp.Or(k.Key, later.Key), Shard: k.Shard, Records: later.RecordsWith(k.Letters),
 			First: k.ID, Appended: k.Appended, Stuck: k.Stuck,
 		})
 		if !k.Stuck {
@@ -73,7 +73,9 @@ func (d *Drain) KeyStats() (st KeyStats) {
 	})
 	for _, queues := range inLog {
 		for _, queue := range queues {
-			st.noteQueue(KeyQueue(queue))
+			st.noteQueue(KeyQueue{
+				Key: queue.Key, Shard: queue.Shard, Records: queue.Records, First: queue.First, Appended: queue.Appended,
+			})
 		}
 	}
 	return st

@@ -3,6 +3,8 @@ package drain_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,6 +46,27 @@ func TestSpilledRecordsAreBacklog(t *testing.T) {
 		s.wait(time.Second)
 		if st := s.drain.Stats(); st.Shards[0].Delivered != want || st.Requeued.Delivered > 0 {
 			t.Errorf("the shard has delivered %d of %d", st.Shards[0].Delivered, want)
+		}
+	})
+}
+
+func TestARecordCountsOnceInItsKeyWhileItIsSpilled(t *testing.T) {
+	deterministically(t, func(t *testing.T) {
+		s := startTenants(t, 1, simConfig{concurrency: 1024}, &simEndpoint{latency: 300 * ms})
+		const atFirst = 100 // these fit into the window, where the status sees them before the spill
+		s.pushKeys(strings.Repeat("x", 64<<10), nil, slices.Repeat([]int{1}, atFirst)...)
+		s.wait(1300 * ms)
+		s.pushKeys("small", nil, 2, 2, 2) // this queue is too short to be spilled, so the window still has one to report
+		n := atFirst + s.importLarge()
+		most := 0
+		for range 30 {
+			s.wait(100 * ms)
+			for _, queue := range s.drain.KeyStats().Longest {
+				most = max(most, queue.Records)
+			}
+		}
+		if spilled := int(s.dead.Stats().Backlog.Letters); spilled == 0 || most < spilled || most > n {
+			t.Errorf("the key had up to %d of %d records, and %d are spilled", most, n, spilled)
 		}
 	})
 }

@@ -154,6 +154,13 @@ func (q *Queue) KeysInStore(id pace.Lane, keys []order.ID) (inStore map[order.ID
 	return inStore
 }
 
+// CountInStore returns the number of letters of a key.
+func (q *Queue) CountInStore(id pace.Lane, key order.ID) int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.index.lane(id).byKey.Of(key))
+}
+
 // FirstInStore describes the first letter of a key.
 func (q *Queue) FirstInStore(id pace.Lane, key order.ID) Head {
 	q.mu.Lock()

@@ -79,13 +79,20 @@ type FreshStatus struct {
 	StoppedBy       string
 }
 
-// KeyQueue has the fields of drain.KeyQueue.
+// KeyQueue describes the records of a key in the window at one moment. See drain.KeyQueue.
 type KeyQueue struct {
 	Key            string
 	Shard, Records int
 	First          record.ID
 	Appended       time.Time
-	Stuck          bool
+	// Letters is how many more the key had in the store at that moment.
+	Letters int
+}
+
+// RecordsWith returns the length of the whole queue if the key has that many letters now. Any further letters may be
+// these same records, which a spill has moved since.
+func (q KeyQueue) RecordsWith(letters int) int {
+	return max(letters, min(letters, q.Letters)+q.Records)
 }
 
 // MostListedKeys limits each list of keys in the statistics.

@@ -78,12 +78,19 @@ func (r *statusReporter) publishQueues(now time.Time) time.Time {
 			first := cmp.Or(w.outbox.recordAt(q.First), q.Blocked)
 			queues[q.Key] = KeyQueue{
 				Key: w.router.Keys.Name(first, r.shard), Shard: r.shard, Records: q.Records,
-				First: first.ID, Appended: first.Appended,
+				First: first.ID, Appended: first.Appended, Letters: r.lettersOf(q.Key),
 			}
 		}
 		r.reporter.Queues(queues)
 	}
 	return r.queuesAt
+}
+
+func (r *statusReporter) lettersOf(key order.ID) (letters int) {
+	for _, l := range r.pending.lanes.All() {
+		letters += r.retries.CountInStore(l.ID(), key)
+	}
+	return letters
 }
 
 // troubleRanks decides between lanes in the same state, so that the result does not depend on their order.
