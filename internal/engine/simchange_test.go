@@ -103,6 +103,28 @@ func TestAChangeOfSinksIsFinishedAfterAFaultAtEveryOperation(t *testing.T) {
 	}
 }
 
+// A start may store a sink's new sources before their tally. If the tally then waited for the next save, a kill
+// meanwhile would make the sink forget what it has had, and copy another sink's spill of the same records.
+func TestASinkRemembersItsPastIfItIsKilledSoonAfterAChangeOfSources(t *testing.T) {
+	simulate(t, 0, func(w *world) {
+		withOneSink(w)
+		slow, quick := w.endpoints[0], w.orderedEndpoint()
+		w.configure(slow, quick)
+		stoppedWithSpill(w)
+		slow.outage = unreachable
+		quick.sources = record.SetOf(0, 1)
+		w.configure(slow, quick)
+		w.must(w.start())
+		time.Sleep(time.Millisecond)
+		w.cutPower(vfstest.KeepAll)
+		w.must(w.start())
+		if copies := w.engine.Deliveries[1].Letters.Stats().Letters; copies > 0 {
+			w.t.Errorf("the sink has %d copies of records that it has delivered", copies)
+		}
+		w.settle()
+	})
+}
+
 // An operator may well change the sinks while the disk is full, and weir must then start, as it always has.
 func TestEachKindOfChangeStartsOnAFullDisk(t *testing.T) {
 	for _, change := range changesOfSinks() {

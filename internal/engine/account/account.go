@@ -86,7 +86,8 @@ func Open(o Options) *Account {
 		// The stored tally says that the store is closed, which must end before a letter is delivered.
 		reopensStore := s.number == 0 && o.Letters.Stats().Letters > 0
 		// A new tally takes its space now, because the disk may be full when it has a loss to count.
-		if reopensStore || !s.continued {
+		// The cursor may already be stored with its new routes, and the old tally proves nothing about those.
+		if reopensStore || !s.continued || s.isRerouted {
 			_ = s.StoreCursor() // the log reports the failure
 		}
 	}
@@ -131,6 +132,7 @@ func hashOf(sources record.SourceSet) uint64 {
 
 // reroute adapts the tally to a change of the sink's sources.
 func (s *Shard) reroute() {
+	s.isRerouted = true
 	t := &s.tally
 	former := s.account.opts.Former[s.number]
 	oldest, _ := s.log.Cursor()

@@ -35,6 +35,8 @@ type Shard struct {
 	number    int
 	log       *wab.Shard
 	continued bool // the tally is from an earlier run
+	// isRerouted says that the stored tally was about other sources than the sink has now.
+	isRerouted bool
 	// lacksFormerRoutes says that the last start stored other routes, and ended before it stored their tally.
 	lacksFormerRoutes bool
 
