@@ -40,7 +40,7 @@ func (e *Engine) backfill(ctx context.Context, d *Delivery) hold {
 		return d.holdOf(anyQueue)
 	}
 	if isInParts { // a running drain could send a letter before an earlier one of the same part is stored
-		d.hold(anyQueue, hold{reason: d.holdOf(anyQueue).reason})
+		d.hold(anyQueue, hold{reason: d.holdOf(anyQueue).reason, endsByItself: true})
 	}
 
 	origins, isComplete := e.originsFor(d)
@@ -63,9 +63,9 @@ func (e *Engine) backfill(ctx context.Context, d *Delivery) hold {
 	case d.isNearLimit():
 		return d.giveUpBackfill()
 	}
-	return hold{sendsLetters: true, reason: needs + ". They do not fit at once, so it gets and delivers them in " +
-		"parts, and then goes on by itself. If they do not advance, check its endpoint, the free space and " +
-		"drain.deadletter_max_bytes"}
+	const inParts = needs + ". They do not fit at once, so it gets and delivers them in parts, and then goes on by " +
+		"itself. If they do not advance, check its endpoint, the free space and drain.deadletter_max_bytes"
+	return hold{reason: inParts, sendsLetters: true, endsByItself: true}
 }
 
 // originsFor returns the DLQs from which d is backfilled, and whether those are all that others have.

@@ -190,6 +190,13 @@ func (d *Delivery) Discard(ctx context.Context, cause tally.Kind, keepBytes int6
 // Pause pauses or resumes the drain. A held drain does not resume.
 func (d *Delivery) Pause(yes bool) { d.changePause(func() { d.paused = yes }) }
 
+// IsPaused returns what Pause was given last.
+func (d *Delivery) IsPaused() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.paused
+}
+
 func (d *Delivery) isPausedLocked() bool {
 	for _, h := range d.holds {
 		if !h.sendsLetters {

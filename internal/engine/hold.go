@@ -27,6 +27,8 @@ type hold struct {
 	reason string
 	// sendsLetters lets the sink deliver from its DLQ meanwhile, because those letters precede all that it awaits.
 	sendsLetters bool
+	// endsByItself says that the sink only has to deliver for the hold to end, so that no operator must act.
+	endsByItself bool
 }
 
 // anyQueue is the key in Delivery.holds for the holds of this file. No sink has that name.
@@ -168,6 +170,18 @@ func (d *Delivery) Hold() string {
 		return ""
 	}
 	return slices.Min(reasons)
+}
+
+// IsStuck reports whether the drain is held for a reason that its own deliveries cannot end.
+func (d *Delivery) IsStuck() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, h := range d.holds {
+		if !h.endsByItself {
+			return true
+		}
+	}
+	return false
 }
 
 func (d *Delivery) holdOf(sink string) hold {

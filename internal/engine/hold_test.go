@@ -28,4 +28,7 @@ func TestASuccessorWaitsEvenIfOnlySomeLettersAreForIt(t *testing.T) {
 	if !e.Deliveries[0].awaits("old") {
 		t.Error("the sink does not wait for the parked record")
 	}
+	if !e.Deliveries[0].IsStuck() {
+		t.Error("a resume would succeed, although the sink cannot deliver")
+	}
 }

@@ -258,6 +258,9 @@ func TestACopyStaysWithinItsLimitsThroughRestarts(t *testing.T) {
 					if copies == spilled || w.engine.Deliveries[0].Hold() != "" || restarts == 100 {
 						w.t.Fatalf("after %d restarts, it has %d of %d letters: %s", restarts, copies, spilled, added.Hold())
 					}
+					if added.IsStuck() {
+						w.t.Fatalf("a resume would fail, although the sink delivers: %s", added.Hold())
+					}
 					time.Sleep(1300 * time.Millisecond)
 					w.must(w.stop())
 					w.must(w.start())

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/drain"
 )
 
 func spilled(state *admin.SinkState) (records int64) {
@@ -55,10 +56,11 @@ func (h *history) checkExitStatus(status int) {
 	}
 }
 
-// isIdle reports whether a sink shows no undelivered record.
+// isIdle reports whether a sink shows no undelivered record, and does not await the next part of a copy.
 func isIdle(state *admin.SinkState) bool {
 	b := state.Balance
-	return b.Waiting+b.Parked+b.Dead == 0 && state.BacklogRecords == 0 && state.DeadLetters.Records == 0
+	isEmpty := b.Waiting+b.Parked+b.Dead == 0 && state.BacklogRecords == 0 && state.DeadLetters.Records == 0
+	return isEmpty && state.Requeued.State != drain.Held.String()
 }
 
 func (h *history) isAllIdle(st *admin.Status) bool {
