@@ -64,6 +64,19 @@ type claim struct {
 	inherited bool // it was routed to another sink first, whose DLQ may still have it
 	mayBeLost bool // an operator or a limit may have given it up
 	unordered bool // its order is not promised
+	// keeper, unless it is nil, is a sink that has lost the record's source. If the record was a dead letter there by
+	// then, it has stayed, and a requeue delivers it to that sink instead.
+	keeper *destination
+}
+
+// mayBeWithKeeper reports whether the keeper has dealt with the record of that number, or may still have it.
+func (c claim) mayBeWithKeeper(number int) bool {
+	if c.keeper == nil {
+		return false
+	}
+	theirs := c.keeper.claims[number]
+	mayHaveLetters := c.keeper.name != "" && c.keeper.troubled
+	return theirs.stage != absent || theirs.mayBeLost || mayHaveLetters
 }
 
 type orderGroup struct {
@@ -174,7 +187,8 @@ func (m *model) add(source, key, text string, shard int) *record {
 // missing returns the acked records that a destination must still get.
 func (m *model) missing(d *destination) (records []*record) {
 	for i, c := range d.claims {
-		if c.routed && c.stage == absent && !c.mayBeLost && m.records[i].acked {
+		isOwed := c.routed && c.stage == absent && !c.mayBeLost && m.records[i].acked
+		if isOwed && !c.mayBeWithKeeper(i) {
 			records = append(records, m.records[i])
 		}
 	}

@@ -147,11 +147,16 @@ func (h *history) handOver(d *destination, keepsLetters bool) {
 			continue                           // a renamed sink keeps its claims, and their order
 		}
 		isOwed := c.routed && c.stage == absent && !c.mayBeLost
+		keeper := c.keeper
+		if mayBeDead := r.bad && d.troubled; mayBeDead && d.name != "" {
+			keeper = d
+		}
 		c.routed = false
 		c.unordered = true
 		for _, heir := range h.model.sinks() {
 			if isOwed && heir.selects(r.source) && !heir.claims[i].routed {
 				heir.claims[i].inherited = true
+				heir.claims[i].keeper = keeper
 				heir.claims[i].routed = true
 				heir.claims[i].unordered = true
 			}
