@@ -2,7 +2,7 @@
 
 ##@ Long runs
 .PHONY: crash faults simulate engine once fleet sinks-test receivers sources frameworks chaos cluster-chaos flakes \
-	fuzz planted combined combined-shrink
+	soak fuzz planted combined combined-shrink
 
 crash: ## test every crash and fault point of the log (plain, with sources, wide ones, compressed, encrypted), then CRASH_POINTS (default 100000) in random workloads
 	@for packing in $${PACKING:-plain sources wide compressed encrypted both}; do echo "== $$packing"; \
@@ -66,6 +66,10 @@ chaos: build ## inject kills, faults and full disks while delivering to HTTP, th
 
 cluster-chaos: ## kill, pause, stop, partition and upgrade clusters of three and five brokers for CLUSTER_CHAOS (default 1h), and check the ledger
 	CI=true CLUSTER_CHAOS=$(or $(CLUSTER_CHAOS),1h) $(GO) test -tags cluster,faults,long -count=1 -timeout 0 -v -parallel 4 -p 1 $(WEIDA_E2E)
+
+soak: sinks-servers ## run an outbox, pushes and the hand-off for SOAK (default 1h) while pods lose their disks, check the ledger, and print what could grow
+	CI=true $(GO) test -tags servers,long -count=1 -timeout 0 -v ./cmd/weir/e2e/outbox -run '^TestSoak$$' \
+		-args -soak $(or $(SOAK),1h)
 
 flakes: ## repeat tests while pausing them at random, to expose races and timing assumptions (ARGS="./weida -run Pair")
 	GOMAXPROCS=4 $(GO) test -vet=off -race -shuffle=on -count=10 -timeout 1h -exec "'$(CURDIR)/.ci/stall'" $(or $(ARGS),./clients/go ./weida)

@@ -22,15 +22,19 @@ const (
 type Writers struct {
 	RolledBack atomic.Int64
 
-	app    *App
-	events atomic.Int64
-	stop   chan struct{}
-	done   sync.WaitGroup
+	app          *App
+	longestPause time.Duration
+	events       atomic.Int64
+	stop         chan struct{}
+	done         sync.WaitGroup
 }
 
 // Write starts the writers. They go on through a crash of the server, until Stop.
-func (a *App) Write(ctx context.Context) *Writers {
-	w := &Writers{app: a, stop: make(chan struct{})}
+func (a *App) Write(ctx context.Context) *Writers { return a.WriteWithPauses(ctx, 60*time.Millisecond) }
+
+// WriteWithPauses is like Write, but each writer pauses for up to longestPause after a transaction.
+func (a *App) WriteWithPauses(ctx context.Context, longestPause time.Duration) *Writers {
+	w := &Writers{app: a, longestPause: longestPause, stop: make(chan struct{})}
 	for i := range uint64(writers) {
 		w.done.Go(func() { w.write(ctx, rand.New(rand.NewPCG(i, 0))) })
 	}
@@ -54,7 +58,7 @@ func (w *Writers) write(ctx context.Context, random *rand.Rand) {
 			conn = nil
 		}
 		select {
-		case <-time.After(time.Duration(random.IntN(60)) * time.Millisecond):
+		case <-time.After(time.Duration(random.Int64N(int64(w.longestPause)))):
 			continue
 		case <-w.stop:
 		case <-ctx.Done():
