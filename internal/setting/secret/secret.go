@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/system/secretfile"
@@ -82,7 +83,8 @@ func ReadFile(name string) ([]byte, error) {
 		return nil, err
 	}
 	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) && setting.SafeName(path) != path {
+	isMissing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENAMETOOLONG)
+	if isMissing && setting.SafeName(path) != path {
 		return nil, missingHere(path)
 	}
 	if err != nil {
@@ -105,7 +107,7 @@ func missingHere(name string) error {
 	if err != nil {
 		dir = "the working directory"
 	}
-	if !isFileName(name) {
+	if strings.Contains(name, "/") || !isFileName(name) {
 		return fmt.Errorf("%w in %s: give the path including its directory (the name is not shown, because it "+
 			"could be the secret itself)", fs.ErrNotExist, dir)
 	}
