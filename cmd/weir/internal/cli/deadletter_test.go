@@ -84,3 +84,46 @@ func TestRequeueAcceptsYes(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// addNamedQueue gives the data directory the queue of a named sink, with one dead letter, and returns its id.
+func addNamedQueue(t *testing.T, data, sink string) string {
+	t.Helper()
+	other, id := dataDirWithLetter(t, "for "+sink)
+	if err := os.Rename(filepath.Join(other, "deadletter"), filepath.Join(data, "deadletter."+sink)); err != nil {
+		t.Fatal(err)
+	}
+	return id
+}
+
+func TestLettersOfNamedSinksWithoutTheConfiguration(t *testing.T) {
+	named := t.TempDir()
+	addNamedQueue(t, named, "api")
+	id := addNamedQueue(t, named, "search")
+	mixed, _ := dataDirWithLetter(t, "for default")
+	addNamedQueue(t, mixed, "api")
+	choice := []string{"api, search", "--sink-name", "--config"}
+	for _, c := range []struct {
+		data, command string
+		status        int
+		want          []string
+	}{
+		{named, "list", 0, []string{"SINK", "api", "search"}},
+		{named, "export", 0, []string{"for api", "for search"}},
+		{named, "show " + id, 0, []string{"for search"}},
+		{named, "list --sink-name typo", 1, choice},
+		{named, "requeue --all", 1, choice},
+		{named, "drop --all", 2, choice},
+		{named, "drop --all --yes", 1, choice},
+		{named, "drop --all --yes --sink-name api", 0, []string{"1 dead letter dropped"}},
+		{mixed, "export", 0, []string{"1 record exported", "leaves out the queues of these sinks: api."}},
+	} {
+		var out strings.Builder
+		args := append(strings.Fields("deadletter "+c.command), "--data-dir", c.data)
+		status := Main(args, strings.NewReader(""), &out, &out)
+		for _, want := range c.want {
+			if status != c.status || !strings.Contains(out.String(), want) {
+				t.Errorf("%s: exit status %d, want %d and %q:\n%s", c.command, status, c.status, want, &out)
+			}
+		}
+	}
+}
