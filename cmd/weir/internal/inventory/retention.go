@@ -31,9 +31,20 @@ type Deletion struct {
 	Bytes   int64
 	Newest  time.Time // when the last of them was stored
 	Reason  string
+	// Lingering counts those of Records that stay for now, because the log still needs their segment.
+	Lingering uint64
 }
 
+// String says what is deleted and why, and what stays for now.
 func (d Deletion) String() string {
+	if d.Lingering == 0 {
+		return d.summary()
+	}
+	return fmt.Sprintf("%s. A replay can still send %d of them until their segment is sealed and fully delivered "+
+		"(see weir segment seal)", d.summary(), d.Lingering)
+}
+
+func (d Deletion) summary() string {
 	return fmt.Sprintf("%s (%s, stored until %s), because %s", units.Count(d.Records, "retained record"),
 		units.RoundSize(d.Bytes), d.Newest.Format(time.RFC3339), d.Reason)
 }
@@ -109,6 +120,11 @@ func selectDeleted(delivered []deliveredSegment, excess int64, period time.Durat
 		}
 		if s.Retained {
 			excess -= s.Size
+		}
+		// With retention on, the log itself seals a segment that has expired.
+		staysOpen := period == 0 && strings.HasSuffix(s.Path, segfile.ActiveSuffix)
+		if staysOpen || s.waiting > 0 {
+			d.Lingering += s.records
 		}
 		d.Records += s.records
 		d.Bytes += s.Size
