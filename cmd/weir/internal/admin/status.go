@@ -464,7 +464,7 @@ type ReloadResult struct {
 	Secrets []string `json:"secrets,omitempty"`
 	// InvalidSecrets has a key and an error for each file that cannot be used.
 	InvalidSecrets []string `json:"invalid_secrets,omitempty"`
-	// Warnings describes what the changes mean for records that wait.
+	// Warnings describes what the configuration means for the stored records.
 	Warnings []string `json:"warnings,omitempty"`
 }
 

@@ -357,6 +357,9 @@ func (c *Config) Check(l *setting.Loader) {
 
 // PrintSample prints the request that each sink would send for a sample record.
 func (c *Config) PrintSample(w io.Writer) error {
+	if err := c.printKeyHints(w); err != nil {
+		return err
+	}
 	if err := c.printSourceHints(w); err != nil {
 		return err
 	}

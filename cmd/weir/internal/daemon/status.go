@@ -153,7 +153,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		st.Writers.MaybeDuplicate += w.UncertainRecords
 	}
 	st.Writers.Known, st.Writers.Displaced = rp.storage.engine.Writers()
-	st.Hints = append(evictionHints(st.Writers, &cfg.WAB), unmountedHints(st.Files().Unmounted)...)
+	st.Hints = slices.Concat(cfg.KeyHints(), evictionHints(st.Writers, &cfg.WAB), unmountedHints(st.Files().Unmounted))
 	refused := uint64(0)
 	for i := range st.Shards {
 		refused += st.Shards[i].RefusedRecords
