@@ -5,10 +5,12 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
@@ -30,6 +32,21 @@ func TestHistoriesLoseNothing(t *testing.T) {
 			t.Parallel()
 			simulate(t, seed, func(w *world) { newHistory(w, seed).run() })
 		})
+	}
+}
+
+// A long search must need no more memory than one history does.
+func TestAWorldIsFreedByTheNextCollection(t *testing.T) {
+	var ended weak.Pointer[world]
+	simulate(t, 1, func(w *world) {
+		ended = weak.Make(w)
+		w.orphan(10)
+		w.start()
+		w.settle(time.Minute)
+	})
+	runtime.GC()
+	if ended.Value() != nil {
+		t.Error("something still refers to the world")
 	}
 }
 

@@ -93,8 +93,9 @@ var testKeys = [][]byte{bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
 
 // simulate runs a history in a world with one endpoint.
 func simulate(t *testing.T, seed uint64, history func(*world)) {
+	var w *world
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{
+		w = &world{
 			t: t, random: rand.New(rand.NewPCG(seed, 1)),
 			began: time.Now(), records: map[string]*pushed{},
 			orderKey: "{.key}", segmentBytes: 64 << 10, durability: record.Durable,
@@ -106,6 +107,12 @@ func simulate(t *testing.T, seed uint64, history func(*world)) {
 		defer w.close()
 		history(w)
 	})
+	// The runtime keeps a sync.Pool for two collections after its last use, and with it the struct that contains it.
+	// The codec and the sinks have pools, and lead through their pod to all disks of the world. Ended worlds would so
+	// count as live memory, which delays the next collection, during which still more of them end.
+	for _, p := range w.started {
+		*p = pod{}
+	}
 }
 
 func (w *world) close() {
