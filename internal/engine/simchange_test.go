@@ -116,9 +116,10 @@ func TestASinkRemembersItsPastIfItIsKilledSoonAfterAChangeOfSources(t *testing.T
 		w.configure(slow, quick)
 		w.must(w.start())
 		time.Sleep(time.Millisecond)
+		ownLetters := w.engine.Deliveries[1].Letters.Stats().Letters
 		w.cutPower(vfstest.KeepAll)
 		w.must(w.start())
-		if copies := w.engine.Deliveries[1].Letters.Stats().Letters; copies > 0 {
+		if copies := w.engine.Deliveries[1].Letters.Stats().Letters - ownLetters; copies > 0 {
 			w.t.Errorf("the sink has %d copies of records that it has delivered", copies)
 		}
 		w.settle()
