@@ -15,7 +15,8 @@ run build test lint clients docs snapshots: export GOFLAGS := $(FAST_GOFLAGS)
 test-%: export GOFLAGS := $(FAST_GOFLAGS)
 lint-%: export GOFLAGS := $(FAST_GOFLAGS)
 # The compiler and the linker collect garbage only when they near this limit, which few packages make them do.
-BUILD := env GOGC=off GOMEMLIMIT=1GiB $(GO) build -ldflags=-w -o $(BIN)/
+RARE_GC := GOGC=off GOMEMLIMIT=1GiB
+BUILD := env $(RARE_GC) $(GO) build -ldflags=-w -o $(BIN)/
 
 ##@ Everyday
 .PHONY: run build test lint release clean help help-all go-version

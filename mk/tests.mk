@@ -22,8 +22,8 @@ ONE_THREAD := ./weida/broker/wabstore ./weida/queue ./weida/weidaraft ./weida/zm
 	./weida/transport/quictransport
 # Tests skip vet because make lint runs it. GORACE disables the race detector's 1 s sleep at exit.
 TEST_FLAGS := -vet=off -shuffle=on -timeout 60m
-# The compiler and the linker spend less time on garbage; the tests collect it as usual.
-TEST := env GOGC=400 $(GO) test -exec 'env -u GOGC' $(TEST_FLAGS)
+# The compiler and the linker collect garbage as rarely as in a build; the tests collect it as usual.
+TEST := env $(RARE_GC) $(GO) test -exec 'env -u GOGC -u GOMEMLIMIT' $(TEST_FLAGS)
 SHORT_TEST := $(TEST) -json -short -parallel 4
 # Many tests wait for a disk or a timer, so a small machine runs more packages than it has cores.
 MORE_PACKAGES = $(if $(filter 1 2 3,$(shell getconf _NPROCESSORS_ONLN 2>/dev/null)),-p 4)

@@ -93,6 +93,7 @@ func TestEngineHistories(t *testing.T) {
 
 // These seeds stand for their cases only as long as the histories draw the same steps.
 func TestHistoriesThatFoundABug(t *testing.T) {
+	testtier.Extended(t)
 	for name, seed := range map[string]uint64{
 		"damage at the end of a retired segment":             33942431,
 		"damage at the end of a segment without its footer":  1002446,

@@ -78,5 +78,6 @@ func report(src setting.Source) string {
 }
 
 func TestEverySettingComesFromTheEnvironment(t *testing.T) {
+	testtier.Extended(t)
 	settingtest.EverySettingComesFromTheEnvironment(t, func() *Config { return new(Config) })
 }
