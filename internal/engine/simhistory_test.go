@@ -112,6 +112,8 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"a parked record moves twice":                        9300268,
 		"a letter in doubt is requeued, and then moves":      9300403,
 		"a copy of a record that is dead at a removed sink":  9301128,
+		"a withdrawn copy is in both the WAL and the DLQ":    8810474,
+		"a removal of letters fails, but reaches the disk":   8812953,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, order := range turntest.Orders(testtier.Size(1, 5)) { // a bug may depend on the order of goroutines

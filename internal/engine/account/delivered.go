@@ -3,10 +3,12 @@ package account
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -55,10 +57,11 @@ func (s *Shard) Redelivered(letters []record.Record, remove func() error) error 
 	if err == nil {
 		return nil
 	}
-	for shard, ids := range counted { // the drain repeats the call
-		for _, id := range ids {
-			if a.opts.Letters.Has(id) {
+	for shard, accepted := range counted { // the drain repeats the call
+		for _, letter := range accepted {
+			if a.opts.Letters.Has(letter.ID) {
 				shard.tally.Delivered--
+				shard.unremoved = append(shard.unremoved, letter)
 			}
 		}
 		shard.noteLocked()
@@ -66,8 +69,35 @@ func (s *Shard) Redelivered(letters []record.Record, remove func() error) error 
 	return err
 }
 
+// tallyToStoreLocked returns the tally as a cursor's note. A removal that has failed may still have reached the disk,
+// and the next start would then miss its letters. So they are stored as delivered, as if a crash had come before their
+// removal. That start takes back the count of those that it finds.
+func (s *Shard) tallyToStoreLocked() cursorfile.Note {
+	isGone := func(letter record.Coordinate) bool { return !s.account.opts.Letters.Has(letter.ID) }
+	s.unremoved = slices.DeleteFunc(s.unremoved, isGone)
+	t := s.tally
+	for _, letter := range s.unremoved {
+		_, pos, _ := Place(letter.Segment, letter.Index)
+		t.Delivered++
+		t.Removing.Add(pos)
+	}
+	return t.Note()
+}
+
+// forgetUnremovedLocked takes letters that are counted again out of s.unremoved.
+func (s *Shard) forgetUnremovedLocked(letters []record.Record) {
+	if len(s.unremoved) == 0 {
+		return
+	}
+	isCounted := map[record.ID]bool{}
+	for i := range letters {
+		isCounted[letters[i].ID] = true
+	}
+	s.unremoved = slices.DeleteFunc(s.unremoved, func(letter record.Coordinate) bool { return isCounted[letter.ID] })
+}
+
 // storeCounts saves the cursors of those shards. Once that has failed for countPatience, only the log reports it.
-func (a *Account) storeCounts(counted map[*Shard][]record.ID) (err error) {
+func (a *Account) storeCounts(counted map[*Shard][]record.Coordinate) (err error) {
 	for _, shard := range a.shards {
 		if len(counted[shard]) > 0 {
 			err = errors.Join(err, shard.StoreCursor())
@@ -88,14 +118,14 @@ func (a *Account) storeCounts(counted map[*Shard][]record.ID) (err error) {
 }
 
 // countRedelivered returns the letters that it has counted, by the shard whose tally has the count.
-func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.ID {
+func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.Coordinate {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.lastAccepted = time.Now()
 	a.redelivered += int64(len(letters))
 	a.removing = map[record.ID]bool{}
 	backlogs := a.possibleBacklogsLocked()
-	counted := map[*Shard][]record.ID{}
+	counted := map[*Shard][]record.Coordinate{}
 	var home *Shard
 	var pos wab.Position
 	for i := range letters {
@@ -112,12 +142,13 @@ func (a *Account) countRedelivered(letters []record.Record) map[*Shard][]record.
 			a.removing[l.ID] = true
 		default:
 			s := cmp.Or(home, a.shards[0])
-			counted[s] = append(counted[s], l.ID)
+			counted[s] = append(counted[s], l.Coordinate)
 			s.tally.Removing.Add(pos)
 		}
 	}
-	for s, ids := range counted {
-		s.tally.Delivered += uint64(len(ids))
+	for s, accepted := range counted {
+		s.forgetUnremovedLocked(letters)
+		s.tally.Delivered += uint64(len(accepted))
 		s.noteLocked()
 	}
 	return counted

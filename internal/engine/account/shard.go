@@ -47,6 +47,8 @@ type Shard struct {
 	scanned  backlogScan
 	// acceptedEarly has the unfinished records whose letter the endpoint has accepted.
 	acceptedEarly map[wab.Position]record.ID
+	// unremoved has the accepted letters whose removal has failed.
+	unremoved []record.Coordinate
 }
 
 // Settle moves the cursor and counts the outcomes, in one step. The drain calls it instead of ConfirmRanges.
@@ -67,11 +69,14 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 		if o.Kind != tally.Passed {
 			o = s.spareOverlapsLocked(o)
 		}
+		if o.Kind == tally.Withdrawn {
+			o = s.withdrawOnceLocked(o)
+		}
 		s.addLocked(o)
 		s.endOverlapsLocked(spans)
 	}
 	s.tally.At = pos
-	s.ConfirmWithNote(pos, marks, finished, s.tally.Note())
+	s.ConfirmWithNote(pos, marks, finished, s.tallyToStoreLocked())
 	if len(s.overlaps) > 0 { // a damaged record is finished without an outcome
 		s.endOverlapsLocked(s.finishedLocked())
 	}
@@ -86,9 +91,19 @@ func (s *Shard) withdrawLocked(copies tally.Ranges) {
 	s.scanned.finished += o.Records
 	s.settleEarlyLocked(o)
 	o = s.spareOverlapsLocked(o)
+	o = s.withdrawOnceLocked(o)
 	o.Ranges = nil // the discard's span covers them, and many small spans would make the tally forget it
 	s.addLocked(o)
 	s.endOverlapsLocked(copies)
+}
+
+// withdrawOnceLocked takes those records out of the count of an outcome that were withdrawn as letters already. A crash
+// has left them in both places.
+func (s *Shard) withdrawOnceLocked(o tally.Outcome) tally.Outcome {
+	all := tally.Union(o.Ranges)
+	counted := all.Count() - all.Without(s.tally.Ranges(tally.Withdrawn)).Count()
+	o.Records -= min(counted, o.Records)
+	return o
 }
 
 // discardedLocked completes the outcome of a discard, for which the drain counts positions and not records.
@@ -115,7 +130,7 @@ func (s *Shard) noteLocked() {
 	}
 	at, marks := s.Cursor()
 	s.tally.At = at
-	s.ConfirmWithNote(at, marks, s.Finished(), s.tally.Note())
+	s.ConfirmWithNote(at, marks, s.Finished(), s.tallyToStoreLocked())
 }
 
 // finishedLocked returns the positions that the sink is done with.
