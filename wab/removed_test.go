@@ -232,7 +232,8 @@ func TestSegmentsRemovedWhileStoppedAreCountedExactlyIfThatCanBeKnown(t *testing
 					synctest.Wait() // the next segment is prepared
 					closeLog(t, log)
 				}
-				sealed := slices.DeleteFunc(disk.Names(), func(name string) bool { return !strings.HasSuffix(name, ".sealed") })
+				isOther := func(name string) bool { return !strings.HasSuffix(name, ".sealed") }
+				sealed := slices.DeleteFunc(disk.Names(), isOther)
 				for _, i := range c.removed {
 					removeAll(t, disk, sealed[i])
 				}

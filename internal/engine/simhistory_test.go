@@ -114,6 +114,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"a copy of a record that is dead at a removed sink":  9301128,
 		"a withdrawn copy is in both the WAL and the DLQ":    8810474,
 		"a removal of letters fails, but reaches the disk":   8812953,
+		"an added sink inherits a record from two others":    8813188,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, order := range turntest.Orders(testtier.Size(1, 5)) { // a bug may depend on the order of goroutines

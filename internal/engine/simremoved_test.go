@@ -189,3 +189,23 @@ func TestARequeueRewindsNoSinkThatHasHadACopyOfTheRecord(t *testing.T) {
 		w.settle()
 	})
 }
+
+// The record is from before the start of the added sink, so its cursor does not show that it has had it.
+func TestASinkInheritsARecordOnlyOnceFromSeveralSinks(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		unordered := func() *endpoint { return w.newEndpoint(drain.Options{}, sinks.Abilities{}) }
+		first, second, added := unordered(), unordered(), unordered()
+		first.refuses[0] = 500
+		second.refuses[0] = 500
+		w.configure(first, second)
+		w.must(w.start())
+		w.must(w.push(w.newEvents(0, 0)))
+		pushUntil(w, func() bool { return w.letters(deadletter.Failed) == 2 })
+		restartWith(w, added, second)
+		if !w.hasArrived(added, w.events[0]) {
+			w.t.Fatal("the added sink has not inherited the record")
+		}
+		restartWith(w, added)
+		w.settle()
+	})
+}

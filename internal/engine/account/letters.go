@@ -117,12 +117,29 @@ func (a *Account) inherit(letters []deadletter.Letter, add func() error) error {
 	for _, s := range a.shards {
 		arrived := positions(s.number, fresh)
 		s.tally.Forget(arrived, tally.Moved)
-		s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: arrived.Count()})
+		s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: arrived.Count(), Ranges: s.uncoveredLocked(letters)})
 		s.noteLocked()
 	}
 	a.mu.Unlock()
 	_ = a.Store() // the log reports the failure
 	return err
+}
+
+// uncoveredLocked returns the places of those letters in the store of which the tally would otherwise know nothing. The
+// DLQ of another sink can have the same records, and the sink must not get them again from there.
+func (s *Shard) uncoveredLocked(letters []deadletter.Letter) (uncovered tally.Ranges) {
+	var places Places
+	for i := range letters {
+		l := &letters[i]
+		shard, pos, ok := places.Of(&l.Coordinate)
+		if !ok || shard != s.number || s.tally.Covers(l.Source, pos) {
+			continue
+		}
+		if s.account.opts.Letters.Has(l.ID) && !s.isForeign(l.Segment) {
+			uncovered = append(uncovered, tally.Run(pos, 1))
+		}
+	}
+	return uncovered
 }
 
 // expect returns the letters that the sink has neither in its store nor in its backlog. The latter become overlaps.

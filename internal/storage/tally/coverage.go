@@ -31,6 +31,26 @@ func (t *Tally) Covers(source record.Source, pos segfile.Position) bool {
 	return wasCopied && !slices.ContainsFunc(t.Spans, leftOut)
 }
 
+// HasInherited reports whether the sink has got the record at pos as a letter, and has not passed it on.
+func (t *Tally) HasInherited(pos segfile.Position) bool {
+	isInherited := false
+	for _, s := range t.Spans {
+		if !(Ranges{s.Range}).Has(pos) {
+			continue
+		}
+		if s.Kind == Moved || s.Kind == Mixed {
+			return false
+		}
+		isInherited = isInherited || s.Kind == Inherited
+	}
+	return isInherited
+}
+
+// forgetInherited ends the proof of HasInherited, because some of those letters may leave without a delivery.
+func (t *Tally) forgetInherited() {
+	t.Spans = slices.DeleteFunc(t.Spans, func(s Span) bool { return s.Kind == Inherited })
+}
+
 // Reroute notes that the sink takes the sources of next instead of those of former. Its new sources begin at from.
 func (t *Tally) Reroute(former, next record.SourceSet, from segfile.Position) {
 	stays := BitsOf(next)
@@ -38,6 +58,9 @@ func (t *Tally) Reroute(former, next record.SourceSet, from segfile.Position) {
 	t.Gained = t.Gained.Without(lost).With(stays.Without(BitsOf(former)))
 	t.Backfilled = t.Backfilled.Without(lost)
 	t.ForgetCopies(lost)
+	if lost != (SourceBits{}) {
+		t.forgetInherited()
+	}
 	var kept []Coverage
 	var covered [4]uint64
 	for _, past := range slices.Concat(t.Coverages, []Coverage{{Sources: BitsOf(former), From: t.From}}) {
@@ -67,6 +90,7 @@ func (t *Tally) Restart(from segfile.Position) {
 	t.From = from
 	t.Coverages = nil
 	t.Backfilled = SourceBits{}
+	t.forgetInherited()
 	for i := range t.Copies {
 		t.Copies[i].IsWhole = false
 	}

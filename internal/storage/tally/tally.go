@@ -17,6 +17,7 @@ const (
 	// Passed records have left the log for the endpoint or the dead-letter store.
 	Passed Kind = iota
 	// Inherited records came into the store from another sink or the quarantine, or were there at the beginning.
+	// They have a span only if the tally does not cover them otherwise.
 	Inherited
 	// Moved records have left the store for another sink.
 	Moved
@@ -204,10 +205,23 @@ func (t *Tally) remember(s Span) {
 	kept = append(kept, s)
 	slices.SortStableFunc(kept, func(a, b Span) int { return compare(a.From, b.From) })
 	if len(kept) > maxSpans {
+		kept = withoutOneInherited(kept)
+	}
+	if len(kept) > maxSpans {
 		kept[1] = Span{Range: hull(kept[0].Range, kept[1].Range), Kind: Mixed}
 		kept = kept[1:]
 	}
 	t.Spans = kept
+}
+
+// withoutOneInherited removes the first span of inherited letters, if there is one. Such a span only prevents
+// duplicates, so it must not displace one that tells of a loss.
+func withoutOneInherited(spans []Span) []Span {
+	i := slices.IndexFunc(spans, func(s Span) bool { return s.Kind == Inherited })
+	if i < 0 {
+		return spans
+	}
+	return slices.Delete(spans, i, i+1)
 }
 
 // Forget takes some records out of the spans of some kinds.
