@@ -145,13 +145,20 @@ func possibleBugs(o options) ([]bug, error) {
 	return findBugs(nil, files)
 }
 
-// suitesOf returns a package and, if it is internal, the one that owns it. It leaves out those without tests.
+// testedThrough has the packages whose tests run much of another package's code.
+var testedThrough = map[string][]string{
+	"weida":                      {"weida/queue"},
+	"internal/engine/account":    {"internal/engine", "cmd/weir/internal/handoff"},
+	"internal/engine/tracking":   {"internal/engine"},
+	"cmd/weir/internal/givenurl": {"cmd/weir/internal/config"},
+}
+
+// suitesOf returns a package, the one that owns it if it is internal, and those that test it. It leaves out those
+// without tests.
 func suitesOf(dir string) []string {
-	if dir == "weida" {
-		return []string{dir, "weida/queue"} // which tests the subscriber against a broker
-	}
 	owner, _, _ := strings.Cut(dir, "/internal/")
-	return slices.DeleteFunc(slices.Compact([]string{dir, owner}), func(suite string) bool {
+	suites := append(slices.Compact([]string{dir, owner}), testedThrough[dir]...)
+	return slices.DeleteFunc(suites, func(suite string) bool {
 		tests, _ := filepath.Glob(suite + "/*_test.go") // the pattern is valid
 		return len(tests) == 0
 	})
