@@ -59,3 +59,14 @@ func TestAnAdopterPausesBeforeItShrinksAnObject(t *testing.T) {
 		}
 	})
 }
+
+func TestAnAdopterIsBusyWhileItsSinkDelivers(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.orphan(10)
+		w.endpoints[0].latency = 4 * time.Second
+		p := w.start()
+		time.Sleep(2 * time.Second)
+		w.wantStatus(p, "an adoption in progress", func(h *admin.Handoff) bool { return h.AdoptedBacklogs == 1 && h.Busy })
+		w.settle(time.Minute)
+	})
+}
