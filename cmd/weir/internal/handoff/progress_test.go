@@ -9,17 +9,23 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 )
 
+// startWithDeadLetter returns a pod that has had the time to copy its one dead letter.
+func (w *world) startWithDeadLetter() *pod {
+	w.endpoints[0].rejects = true
+	p := w.start()
+	p.pushRejected()
+	w.await("the dead letter", time.Minute, func() bool {
+		p.push(1) // A record dies only while others are accepted.
+		return p.engine.Deliveries[0].Undelivered().Letters(deadletter.Dead) == 1
+	})
+	time.Sleep(time.Minute)
+	return p
+}
+
 // A dead letter keeps its copy, which must not hide that the copies of delivered records have yet to be deleted.
 func TestACopierWithADeadLetterIsBusyUntilTheOtherCopiesAreDeleted(t *testing.T) {
 	simulate(t, 1, func(w *world) {
-		w.endpoints[0].rejects = true
-		p := w.start()
-		p.pushRejected()
-		w.await("the dead letter", time.Minute, func() bool {
-			p.push(1) // A record dies only while others are accepted.
-			return p.engine.Deliveries[0].Undelivered().Letters(deadletter.Dead) == 1
-		})
-		time.Sleep(time.Minute)
+		p := w.startWithDeadLetter()
 		w.wantStatus(p, "no work", func(h *admin.Handoff) bool { return h.CopiedRecords == 1 && !h.Busy })
 
 		w.setOutage(true)
@@ -60,13 +66,13 @@ func TestAnAdopterPausesBeforeItShrinksAnObject(t *testing.T) {
 	})
 }
 
-func TestAnAdopterIsBusyWhileItsSinkDelivers(t *testing.T) {
+func TestAnAdopterWithADeadLetterIsBusyWhileItsSinkDelivers(t *testing.T) {
 	simulate(t, 1, func(w *world) {
+		p := w.startWithDeadLetter()
 		w.orphan(10)
-		w.endpoints[0].latency = 4 * time.Second
-		p := w.start()
+		w.locked(func() { w.endpoints[0].latency = 4 * time.Second })
+		p.handoff.Refresh()
 		time.Sleep(2 * time.Second)
 		w.wantStatus(p, "an adoption in progress", func(h *admin.Handoff) bool { return h.AdoptedBacklogs == 1 && h.Busy })
-		w.settle(time.Minute)
 	})
 }
