@@ -2,6 +2,7 @@ package wab
 
 import (
 	"path"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/wab/cursorfile"
@@ -19,7 +20,8 @@ type cursorStore struct {
 	storedAt   time.Time        // of the last sync; zero before the first, and after a failure
 	drafted    bool             // the file has changes that are not synced
 	stored     cursorfile.State // the file's contents, without marks
-	atStart    cursorfile.State // its contents when the log was opened
+	loaded     cursorfile.State // its contents when the log was opened
+	atStart    cursorfile.State // the same, but after the segments that spare files prove confirmed
 	beforeSave func()           // may be nil
 
 	unknown  bool          // the file could not be read when the log was opened
@@ -95,6 +97,28 @@ func (c *cursorStore) syncedPositionLocked() Position {
 // provesSynced reports whether an earlier run has noted that it synced all records of f.
 func (c *cursorStore) provesSynced(f *segmentFile) bool {
 	return c.atStart.Synced == Position{Segment: f.number, Index: f.index}
+}
+
+// saveLineage stores this run's lineage with the cursor as it was found, before the shard starts. A segment that was
+// found unsealed may be a snapshot whose original went on writing. Once it is sealed, only the lineage says so.
+//
+// A cursor file that was missing or damaged stays as it is, because the next start must notice that too.
+func (c *cursorStore) saveLineage() {
+	isIntact := !c.unknown && c.file.Found() && !c.file.Damaged()
+	if !isIntact || !slices.ContainsFunc(c.segs, (*segmentFile).awaitsFooter) {
+		return
+	}
+	// The new lineage no longer expects the missing segments, so their reports must be durable first.
+	err := c.log.folder.SyncDirs(".", quarantine.Dir)
+	if err == nil {
+		st := c.loaded
+		st.Lineage = c.lineage
+		err = c.file.Save(st)
+	}
+	if err != nil { // The housekeeper tries again.
+		c.Dirty = true
+		c.faults.Record("cursor", err)
+	}
 }
 
 // save persists the cursor if it has changed, or returns ErrClosed.

@@ -121,6 +121,7 @@ func (l *Log) open() error {
 		return err
 	}
 	for _, s := range l.shards {
+		s.housekeeper.cursor.saveLineage()
 		s.housekeeper.sealUnproved()
 	}
 	if err := l.folder.SyncDirs(".", quarantine.Dir); err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	positions "github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
@@ -264,6 +265,43 @@ func TestCollectedSnapshotsResendNoRecord(t *testing.T) {
 			})
 		})
 	}
+}
+
+// sealWatcher keeps the state of a disk just after its first segment was sealed.
+type sealWatcher struct {
+	*vfstest.Disk
+	afterSeal chan *vfstest.Disk // capacity 1
+}
+
+func (w sealWatcher) Rename(oldname, newname string) error {
+	err := w.Disk.Rename(oldname, newname)
+	if strings.HasSuffix(newname, segfile.SealedSuffix) && len(w.afterSeal) == 0 {
+		w.afterSeal <- w.Clone()
+	}
+	return err
+}
+
+// Once a snapshot's last segment is sealed, only the lineage says that its original may have more records.
+func TestACrashAfterASealForgetsNoSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfstest.NewDisk()
+		newMergeHistory(t, 1).push(open(t, disk).Shards()[0], 3)
+		synctest.Wait()
+		restored := sealWatcher{Disk: disk.Clone(), afterSeal: make(chan *vfstest.Disk, 1)}
+		open(t, restored)
+		crashed := <-restored.afterSeal
+
+		var sealed segfile.Name
+		for _, name := range crashed.Names() {
+			if strings.HasSuffix(name, segfile.SealedSuffix) {
+				sealed, _ = segfile.ParseName(path.Base(name))
+			}
+		}
+		known, mayHaveMore := lineage.KnownRecords(open(t, crashed).Shards()[0].Lineage(), sealed)
+		if known != 3 || !mayHaveMore {
+			t.Errorf("the lineage knows %d records of %v, and that there may be more: %v", known, sealed, mayHaveMore)
+		}
+	})
 }
 
 // useNightly runs a log once for each night. A snapshot catches the night's record before it is delivered.

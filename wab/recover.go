@@ -57,6 +57,7 @@ func (l loader) load(fresh bool) error {
 		return err
 	}
 	past := lineage.Past{Lineage: state.Lineage, Next: state.Next, Synced: state.Synced, LastNumber: l.lastNumber}
+	l.cursor.loaded = state
 	state.Next = l.passSpares(state.Next, entries)
 	l.cursor.atStart = state
 	found, err := l.scanner().Read(entries)
