@@ -241,14 +241,13 @@ func isVariableName(text string) bool {
 	return strings.IndexAny(text, first) == 0 && strings.Trim(text, first+digits) == ""
 }
 
-// SafeName returns text if it is clearly a file name (it contains a slash, and is no address or key), a
-// variable name (it is upper case) or a credential. Otherwise it returns a placeholder.
+// SafeName returns text if it is clearly a file name (it contains a slash), a variable name (it is
+// upper case) or a credential. Otherwise it returns a placeholder.
 func SafeName(text string) string {
 	if looksLikeAddress(text) {
 		return hidden
 	}
-	isPath := strings.Contains(text, "/") && !looksLikeKey(text)
-	if isPath || isVariableName(text) || strings.HasPrefix(text, Credential) {
+	if strings.Contains(text, "/") || isVariableName(text) || strings.HasPrefix(text, Credential) {
 		return text
 	}
 	return hidden

@@ -14,7 +14,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/system/secretfile"
@@ -83,8 +82,7 @@ func ReadFile(name string) ([]byte, error) {
 		return nil, err
 	}
 	f, err := os.Open(path)
-	isMissing := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENAMETOOLONG)
-	if isMissing && setting.SafeName(path) != path {
+	if errors.Is(err, fs.ErrNotExist) && setting.SafeName(path) != path {
 		return nil, missingHere(path)
 	}
 	if err != nil {
@@ -107,7 +105,7 @@ func missingHere(name string) error {
 	if err != nil {
 		dir = "the working directory"
 	}
-	if strings.Contains(name, "/") || !isFileName(name) {
+	if !isFileName(name) {
 		return fmt.Errorf("%w in %s: give the path including its directory (the name is not shown, because it "+
 			"could be the secret itself)", fs.ErrNotExist, dir)
 	}
