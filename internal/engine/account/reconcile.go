@@ -38,8 +38,10 @@ func (a *Account) reconcileLetters() {
 	*store = tally.Store{Letters: uint64(now.Letters), Damages: uint64(now.Damages)}
 	store.AcknowledgedDamages = min(seen.AcknowledgedDamages, store.Damages)
 	a.countOnceLocked(doubtful, seen.Unknown)
-	if hasNewDamage := store.Damages > seen.Damages; hasNewDamage {
-		a.takeBackUnremoved()
+	hasNewDamage := store.Damages > seen.Damages
+	wasRemoving := slices.ContainsFunc(a.shards, func(s *Shard) bool { return s.tally.Removing.Letters > 0 })
+	if wasRemoving && (hasNewDamage || !keyMissing) { // a missing key may hide that the letters were removed
+		a.takeBackUnremoved(hasNewDamage)
 	}
 	for _, s := range a.shards {
 		s.tally.Removing = tally.Removal{}
@@ -74,19 +76,27 @@ func (a *Account) reconcileLetters() {
 	}
 }
 
-// takeBackUnremoved lowers the count of delivered records by the letters whose removal a crash has prevented. They
-// usually show as a surplus, but letters that were lost to damage would cancel that, and so stay unnoticed.
-func (a *Account) takeBackUnremoved() {
+// takeBackUnremoved lowers the count of delivered records by the letters whose removal a crash or a failure has
+// prevented. They usually show as a surplus, but letters that were lost meanwhile would cancel that, and so stay
+// unnoticed. The tally names only the first and the last letter of a removal. If just one of those is left, the removal
+// may have got halfway, unless damage explains why the other is gone.
+func (a *Account) takeBackUnremoved(hasNewDamage bool) {
+	endsLeft := map[*Shard]uint64{}
 	for letter, err := range a.opts.Letters.List() {
 		s, pos := a.place(letter.Segment, letter.Index)
 		if err != nil || s == nil { // the store reports its own damage
 			continue
 		}
-		removal := s.tally.Removing
-		if pos == removal.First || pos == removal.Last {
-			s.tally.Delivered -= min(removal.Letters, s.tally.Delivered)
-			s.tally.Removing = tally.Removal{}
+		if pos == s.tally.Removing.First || pos == s.tally.Removing.Last {
+			endsLeft[s]++
 		}
+	}
+	for s, ends := range endsLeft {
+		unremoved := s.tally.Removing.Letters
+		if ends == 1 && !hasNewDamage {
+			unremoved = min(unremoved, 1)
+		}
+		s.tally.Delivered -= min(unremoved, s.tally.Delivered)
 	}
 }
 
