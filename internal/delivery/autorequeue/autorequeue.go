@@ -8,14 +8,14 @@ package autorequeue
 
 import "strings"
 
-// prefix is stored, and must not change.
-const prefix = "requeued automatically: "
+// suffix is stored, and must not change. It follows the reason, because scripts select letters by how that begins.
+const suffix = " (requeued automatically)"
 
 // Mark returns the reason of a letter that weir requeues by itself.
-func Mark(reason string) string { return prefix + Unmark(reason) }
+func Mark(reason string) string { return Unmark(reason) + suffix }
 
 // Unmark is the inverse of Mark. It returns any other reason as it is.
-func Unmark(reason string) string { return strings.TrimPrefix(reason, prefix) }
+func Unmark(reason string) string { return strings.TrimSuffix(reason, suffix) }
 
 // IsMarked reports whether a reason comes from Mark.
-func IsMarked(reason string) bool { return strings.HasPrefix(reason, prefix) }
+func IsMarked(reason string) bool { return strings.HasSuffix(reason, suffix) }

@@ -24,9 +24,10 @@ func (c *Config) KeyHints() []string {
 		"Set it to a key of 64 hex digits in weir's environment, and restart weir", setting.SafeName(name), where)}
 }
 
+// printKeyHints avoids the word warning, because scripts may fail on each warning that is not about a sink or a source.
 func (c *Config) printKeyHints(w io.Writer) error {
 	for _, hint := range c.KeyHints() {
-		_, err := fmt.Fprintf(w, "warning: %s. If only this command lacks the variable, there is nothing to do\n", hint)
+		_, err := fmt.Fprintf(w, "hint: %s. If only this command lacks the variable, there is nothing to do\n", hint)
 		if err != nil {
 			return err
 		}
