@@ -24,16 +24,25 @@ func (c *Connector) watched(send handler) handler {
 	return func(ctx context.Context, m *connector.Message) error {
 		c.inFlight.Begin()
 		defer c.inFlight.End()
-		return send(ctx, m)
+		err := send(ctx, m)
+		if err == nil { // Whoever sees that the message has arrived must not be told of a stall until the next look.
+			c.endProblem(c.stallProblem())
+		}
+		return err
 	}
+}
+
+// stallProblem returns the connector's state while it is stalled.
+func (c *Connector) stallProblem() error {
+	if c.Spec.From != "" {
+		return errQueueStalled
+	}
+	return errStalled
 }
 
 // watchProgress keeps the state in step with the messages in flight, until ctx is canceled.
 func (c *Connector) watchProgress(ctx context.Context) {
-	problem := errStalled
-	if c.Spec.From != "" {
-		problem = errQueueStalled
-	}
+	problem := c.stallProblem()
 	var watch stages.Watch
 	watch.Add(stages.ID{Kind: stages.Connector, Name: c.Spec.Name}, c.inFlight.Work)
 	for beat.Sleep(ctx, beat.Delay(0)) {

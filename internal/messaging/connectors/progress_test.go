@@ -38,7 +38,7 @@ func TestTheStateFollowsProgress(t *testing.T) {
 		after(limit-1, nil) // slow, but making progress
 		after(beat.Interval, errStalled)
 		confirms <- nil
-		after(beat.Interval, nil)
+		after(0, nil)
 		confirms <- nil
 		after(time.Hour, nil) // idle
 	})
