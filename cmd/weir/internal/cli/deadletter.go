@@ -58,11 +58,13 @@ func (l *letters) close() error {
 // openLetters opens the named sink's dead letters, or those of all sinks if the name is empty. A
 // named sink does not have to be configured any longer.
 func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error) {
-	return openQueues(cfg, selectQueues(&cfg, sink), readOnly)
-}
-
-// openQueues opens the dead letters of the sinks with those names.
-func openQueues(cfg config.Config, names []string, readOnly bool) (*letters, error) {
+	names := []string{inventory.PresentName(cfg.WAB.Dir, sink)}
+	if sink == "" {
+		names = nil
+		for _, s := range cfg.AllSinks() {
+			names = append(names, s.Name)
+		}
+	}
 	codec, err := cfg.WAB.Codec()
 	if err != nil {
 		return nil, err
@@ -77,7 +79,7 @@ func openQueues(cfg config.Config, names []string, readOnly bool) (*letters, err
 		if len(names) > 1 && errors.Is(err, os.ErrNotExist) {
 			continue // a sink that has not run yet
 		} else if err != nil {
-			return nil, errors.Join(explainNoQueue(cfg.WAB.Dir, name, err), l.close())
+			return nil, errors.Join(fmt.Errorf("dead letters: %w", err), l.close())
 		}
 		l.dirs = append(l.dirs, dir)
 		store, err := deadletter.Open(dir, deadletter.Options{
@@ -104,7 +106,7 @@ func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) 
 		if err != nil {
 			return err
 		}
-		l, err := openQueues(cfg, selectQueuesToRead(&cfg, *sink, cmd.ErrOrStderr()), true)
+		l, err := openLetters(cfg, *sink, true)
 		if err == nil {
 			err = errors.Join(run(l, args), l.close())
 		}
