@@ -6,7 +6,6 @@ import (
 	"flag"
 	"fmt"
 	"io/fs"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/internal/test/memorys3"
 	"github.com/weir-agent/weir/internal/test/outboxrig"
+	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 )
 
@@ -63,6 +63,7 @@ func TestSoak(t *testing.T) {
 		s.running = append(s.running, s.startPod())
 	}
 	writers := s.app.WriteWithPauses(t.Context(), 1400*time.Millisecond)
+	random := seedtest.Rand(t)
 	began := time.Now()
 	nextReplacement := began
 	nextSample := began
@@ -73,9 +74,10 @@ func TestSoak(t *testing.T) {
 			p.push()
 		}
 		if time.Now().After(nextReplacement) {
-			s.replace(1 + rand.N(replacedPods))
+			isGraceful := random.IntN(2) == 0
+			s.replace(1+random.IntN(replacedPods), isGraceful)
 			longestPause := min(time.Minute, *soakTime/15) // A short run also replaces pods during each outage.
-			nextReplacement = time.Now().Add(rand.N(longestPause))
+			nextReplacement = time.Now().Add(time.Duration(random.Int64N(int64(longestPause))))
 		}
 		if time.Now().After(nextSample) {
 			t.Logf("%6.0f s, status %d: %s", time.Since(began).Seconds(), status, s.sample())
@@ -127,9 +129,9 @@ func (p *pod) push() {
 }
 
 // replace ends a running pod with SIGTERM or SIGKILL, and starts another on an empty disk.
-func (s *soak) replace(i int) {
+func (s *soak) replace(i int, isGraceful bool) {
 	p := s.running[i]
-	if rand.N(2) == 0 {
+	if isGraceful {
 		s.must(p.Stop())
 	} else {
 		s.kills++
