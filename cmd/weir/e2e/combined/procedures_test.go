@@ -210,8 +210,11 @@ func (h *history) rollBack(d *destination, variant int) {
 	h.status()
 	h.happen("rollback")
 	h.end(variant)
+	// Each sink has a source of its own for what it adopts. The previous release does not know whose they are, so to
+	// that release every sink gains those of the others.
+	gainsAdopted := h.handsOff() && len(h.model.sinks()) > 1
 	for _, sink := range h.model.sinks() {
-		if sink.hasGained {
+		if sink.hasGained || gainsAdopted {
 			sink.allowRepeats()
 			h.suspendBalance(sink)
 		}
