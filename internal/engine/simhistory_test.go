@@ -112,6 +112,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"a parked record moves twice":                        9300268,
 		"a letter in doubt is requeued, and then moves":      9300403,
 		"a copy of a record that is dead at a removed sink":  9301128,
+		"a withdrawn copy is in the span of another":         7710526,
 		"a withdrawn copy is in both the WAL and the DLQ":    8810474,
 		"a removal of letters fails, but reaches the disk":   8812953,
 		"an added sink inherits a record from two others":    8813188,

@@ -70,7 +70,7 @@ func (s *Shard) Settle(pos wab.Position, marks []wab.Position, finished []wab.Ra
 			o = s.spareOverlapsLocked(o)
 		}
 		if o.Kind == tally.Withdrawn {
-			o = s.withdrawOnceLocked(o)
+			o = s.withdrawOnceLocked(o, recordsOf(spans))
 		}
 		s.addLocked(o)
 		s.endOverlapsLocked(spans)
@@ -91,19 +91,28 @@ func (s *Shard) withdrawLocked(copies tally.Ranges) {
 	s.scanned.finished += o.Records
 	s.settleEarlyLocked(o)
 	o = s.spareOverlapsLocked(o)
-	o = s.withdrawOnceLocked(o)
+	o = s.withdrawOnceLocked(o, copies)
 	o.Ranges = nil // the discard's span covers them, and many small spans would make the tally forget it
 	s.addLocked(o)
 	s.endOverlapsLocked(copies)
 }
 
 // withdrawOnceLocked takes those records out of the count of an outcome that were withdrawn as letters already. A crash
-// has left them in both places.
-func (s *Shard) withdrawOnceLocked(o tally.Outcome) tally.Outcome {
-	all := tally.Union(o.Ranges)
-	counted := all.Count() - all.Without(s.tally.Ranges(tally.Withdrawn)).Count()
+// has left them in both places. Only the positions of the outcome's own records may be in records.
+func (s *Shard) withdrawOnceLocked(o tally.Outcome, records tally.Ranges) tally.Outcome {
+	fresh := records.Without(s.tally.Ranges(tally.Withdrawn))
+	counted := records.Count() - fresh.Count()
 	o.Records -= min(counted, o.Records)
 	return o
+}
+
+// recordsOf returns the positions of the records that the drain has acknowledged with those spans. Each span begins
+// with its record, and also covers what the reader has skipped after it, such as a copy that was withdrawn earlier.
+func recordsOf(spans []wab.Range) (records tally.Ranges) {
+	for _, span := range spans {
+		records.Add(tally.Run(span.From, 1))
+	}
+	return records
 }
 
 // discardedLocked completes the outcome of a discard, for which the drain counts positions and not records.
