@@ -104,6 +104,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"the same with two shards":                           1011497,
 		"a span over a finished record that has a letter":    636754108,
 		"a failed read of a cursor as the sources change":    810852657,
+		"a stop cuts the first scan of a DLQ short":          7710100,
 		"a sink gains a source while its letters are locked": 936020896,
 		"a start fails halfway as the sources change":        787790266,
 		"a withdrawn letter follows the first of its key":    9100212,

@@ -3,6 +3,7 @@ package retry
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -39,4 +40,33 @@ func TestALetterThatCannotBeReadKeepsItsPlaceInItsKey(t *testing.T) {
 			t.Errorf("delivered after %d failed reads: %v", len(faults.Fired()), got)
 		}
 	})
+}
+
+// A shard can notice a stop later than the queue does. Until then it sends every key that a loaded queue lacks.
+func TestAScanThatAStopCutsShortLetsNoRecordOvertakeALetter(t *testing.T) {
+	for name, orderKey := range map[string]string{"with an order key": "{.key}", "without one": ""} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				r.add(3, deadletter.Letter{Parked: true})
+				r.route.Order.OrderKey = orderKey
+				gate := vfstest.NewGate()
+				faults := vfstest.NewInjector(r.disk.FS)
+				faults.Add(vfstest.Fault{Kinds: vfstest.OpenRead, At: 1, Gate: gate}) // the first read is the scan
+				r.disk.FS = faults
+				r.start(acceptAll)
+				<-gate.Reached()
+
+				halt := r.halt
+				r.halt = func() {}
+				go func() {
+					synctest.Wait() // the queue has then noticed the stop
+					gate.Release()
+				}()
+				halt()
+				if r.wasLoaded {
+					t.Error("the queue has claimed to know the letters that it has not read")
+				}
+			})
+		})
+	}
 }

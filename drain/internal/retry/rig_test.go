@@ -50,6 +50,7 @@ type rig struct {
 	delivered []uint64 // the indexes that the sink has accepted
 	status    Status
 	removals  int
+	wasLoaded bool // at any step
 }
 
 func (*rig) Wake()                                    {}
@@ -65,7 +66,14 @@ func (*rig) LeftBacklog(deadletter.Letter)    {}
 func (*rig) Expired([]deadletter.Letter)      {}
 func (r *rig) InvalidOutcomes()               { r.t.Error("invalid outcomes") }
 func (*rig) Panicked(_ bool, value any) error { panic(value) }
-func (r *rig) Stepped(status Status)          { r.locked(func() { r.status = status }) }
+
+// Stepped may read the index, because a step holds the lock of the queue.
+func (r *rig) Stepped(status Status) {
+	r.locked(func() {
+		r.status = status
+		r.wasLoaded = r.wasLoaded || r.index.loaded
+	})
+}
 
 func (r *rig) Failed(err error) {
 	if !errors.Is(err, errInjected) {

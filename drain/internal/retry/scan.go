@@ -56,6 +56,11 @@ func (d *disk) scan(start time.Time) {
 		found, keyed, err = d.listWaiting(start)
 		return err
 	}, func(err error, now time.Time) {
+		// A stop cuts a scan short. A shard may not have noticed the stop yet, and would overtake the missed letters if
+		// the index counted as loaded.
+		if d.loop.Stopping() {
+			return
+		}
 		d.scanNotBefore = now.Add(scanPause * now.Sub(start))
 		if err != nil {
 			d.scanLater(now)
@@ -89,7 +94,7 @@ func (d *disk) scanLater(now time.Time) {
 }
 
 // listWaiting returns the waiting letters that can be read, and apart from them the letters for the key queues.
-// Each block is in the order of the log.
+// Each block is in the order of the log. It returns nothing if a stop begins.
 func (d *disk) listWaiting(now time.Time) (found scanResult, keyed []scannedKeyed, failed error) {
 	router, store := d.sender.Router, d.store.Stats()
 	missing := waitingIn(store)
