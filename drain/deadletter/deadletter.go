@@ -153,10 +153,11 @@ type Store struct {
 	changed    event.Event // fires on requeue and on Close
 	damages    int
 	lost       int64
-	iterators  int    // iterations in progress
-	rewriteTo  uint64 // files up to this number are compacted whatever their garbage
-	reserved   int64  // size of the reserve; changed only with writeLock held too
-	compactErr error  // why the last compaction failed, or nil
+	iterators  int        // iterations in progress
+	listings   []*listing // those of them that pass over the files
+	rewriteTo  uint64     // files up to this number are compacted whatever their garbage
+	reserved   int64      // size of the reserve; changed only with writeLock held too
+	compactErr error      // why the last compaction failed, or nil
 }
 
 // key is the id prefix that indexes letters. 16 bytes of SHA-256 do not collide by chance.

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// List iterates over the letters in the order they were added, except that compaction moves letters
-// to the end. On damage it yields a *CorruptError and continues. It reads one letter at a time,
-// which the caller may retain.
+// List iterates over the letters in the order they were added, except that compaction and retries move
+// letters to the end. A letter that stays in the store comes exactly once, even if it moves meanwhile.
+// On damage it yields a *CorruptError and continues. The caller may retain each letter.
 func (s *Store) List() iter.Seq2[Letter, error] {
 	return s.each(func(f *file) bool { return f.live > 0 || f.damaged || f.locked }, func(entry) bool { return true })
 }
@@ -35,22 +35,23 @@ func (s *Store) each(wantFile func(*file) bool, want func(entry) bool) iter.Seq2
 	return func(yield func(Letter, error) bool) {
 		resume := s.suspendCompaction()
 		defer resume()
-		oldest, _ := s.nextFile(0, func(f *file) bool { return !f.opaque })
-		seenInOldest := map[key]bool{} // these come again if that file is being copied
+		pass := s.beginListing()
+		defer s.endListing(pass) // also if yield panics
+		var found entry
+		wantAndNote := func(e entry) bool {
+			found = e
+			return want(e)
+		}
+		yieldOnce := func(l Letter, err error) bool {
+			isRepeat := err == nil && !s.claim(pass, keyOf(l.ID), found)
+			return isRepeat || yield(l, err)
+		}
 		for f, size := s.nextFile(0, wantFile); f != nil; f, size = s.nextFile(f.number, wantFile) {
-			yieldOnce := func(l Letter, err error) bool {
-				if err == nil && seenInOldest[keyOf(l.ID)] {
-					return true
-				}
-				if err == nil && f == oldest {
-					seenInOldest[keyOf(l.ID)] = true
-				}
-				return yield(l, err)
-			}
-			if !s.eachIn(f, size, 0, want, yieldOnce) {
+			if !s.eachIn(f, size, 0, wantAndNote, yieldOnce) {
 				return
 			}
 		}
+		s.yieldPages(s.missedBy(pass), want, yield)
 	}
 }
 

@@ -80,3 +80,41 @@ func TestAListHasEachLetterOnceThatACopyUnderWayMoves(t *testing.T) {
 		t.Errorf("got the letters %v, want %v", idsOf(got), idsOf(want))
 	}
 }
+
+// A retry that fails stores its letter again, at the end of the newest file.
+func TestAListHasEachLetterOnceThatIsRefusedMeanwhile(t *testing.T) {
+	const letters = 6
+	for _, files := range []int{1, 2, letters} {
+		for refuseFrom := 1; refuseFrom <= letters; refuseFrom++ {
+			want := lettersAs(Failed, lettersOf(0, letters, 100))
+			s := storeInFiles(t, want, files)
+			var got []Letter
+			for l, err := range s.List() {
+				succeed(t, err)
+				got = append(got, l)
+				if len(got) >= refuseFrom {
+					succeed(t, s.Refused(t.Context(), want...))
+				}
+			}
+			if !slices.EqualFunc(got, want, same) {
+				t.Errorf("%d files, refusals from letter %d on: got %d letters, want each of the %d once",
+					files, refuseFrom, len(got), letters)
+			}
+		}
+	}
+}
+
+// storeInFiles returns a store that has the letters in that many files. Later writes go to the last of them.
+func storeInFiles(t *testing.T, letters []Letter, files int) *Store {
+	t.Helper()
+	disk := vfstest.NewDisk()
+	var s *Store
+	for part := range slices.Chunk(letters, len(letters)/files) {
+		if s != nil {
+			closeStore(t, s)
+		}
+		s = openStore(t, disk, Options{})
+		add(t, s, part...)
+	}
+	return s
+}

@@ -65,10 +65,7 @@ func (s *Store) Waiting(want func(Ref, *Letter) bool) []Ref {
 			refs = append(refs, Ref{k})
 		}
 	}
-	slices.SortFunc(refs, func(a, b Ref) int {
-		x, y := s.index[a.key], s.index[b.key]
-		return cmp.Or(cmp.Compare(x.file, y.file), cmp.Compare(x.at, y.at))
-	})
+	slices.SortFunc(refs, func(a, b Ref) int { return compareInFiles(s.index[a.key], s.index[b.key]) })
 	return refs
 }
 

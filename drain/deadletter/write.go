@@ -186,6 +186,7 @@ func (s *Store) writeLettersLocked(letters []*Letter, where space) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.noteMovesLocked(entries)
 	s.putGroupLocked(f, entries, stored)
 	return nil
 }
