@@ -227,7 +227,11 @@ func TestAJobSaysWhatToDoAboutARecordThatKeepsFailing(t *testing.T) {
 	if wait.Stop() != 1 || !strings.Contains(wait.Log.String(), "interrupted while waiting for 1 record") {
 		t.Errorf("after SIGTERM, the wait has printed:\n%s", wait.Log)
 	}
-	job.want(1, "1 parked record", "drain wait --strict --timeout 1ms")
+	if !strings.Contains(wait.Log.String(), "still waiting for 1 parked record") {
+		t.Errorf("the wait does not say that the record is parked:\n%s", wait.Log)
+	}
+	// The rest of the message depends on whether a retry or the adopter is at work at that moment.
+	job.want(1, "record", "drain wait --strict --timeout 1ms")
 	job.want(1, "may be in the hand-off's bucket", "where elsewhere")
 	job.want(0, own.ID, "deadletter show "+own.ID)
 	job.want(2, "copy in the hand-off's bucket", "deadletter drop "+own.ID)
