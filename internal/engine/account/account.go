@@ -137,6 +137,7 @@ func (s *Shard) reroute() {
 	former := s.account.opts.Former[s.number]
 	oldest, _ := s.log.Cursor()
 	if had := tally.SourcesOf(former); hashOf(had) == t.Sources {
+		t.NoteLapses(former, s.account.opts.Sources)
 		t.Reroute(had, s.account.opts.Sources, oldest)
 	} else { // the cursor was stored with other routes, but without its tally
 		s.lacksFormerRoutes = true
@@ -165,7 +166,7 @@ func (s *Shard) forgetMoved(backlog tally.Ranges) {
 		}
 		return false
 	})
-	s.tally.Forget(returned, tally.Moved)
+	s.tally.ForgetMoves(returned)
 }
 
 // Shards returns the shards for the sink's drain.

@@ -89,6 +89,7 @@ func (t *Tally) Reroute(former, next record.SourceSet, from segfile.Position) {
 func (t *Tally) Restart(from segfile.Position) {
 	t.From = from
 	t.Coverages = nil
+	t.Lapses = nil
 	t.Backfilled = SourceBits{}
 	t.forgetInherited()
 	for i := range t.Copies {

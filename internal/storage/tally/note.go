@@ -9,8 +9,11 @@ import (
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
 // values in the order of fields and of trailer. The number of coverages, their values and those of backfill follow,
-// and then the number of copies, their values and those of departures, as far as they are needed.
+// and then the number of copies, their values and those of departures, as far as they are needed. The lapses come last.
 const version = 1
+
+// maxNoteBytes is the limit of cursorfile.Note.
+const maxNoteBytes = 4000
 
 // fields calls visit for each stored value.
 func (t *Tally) fields(visit func(*uint64)) {
@@ -91,6 +94,32 @@ func (t *Tally) departures(visit func(*uint64)) {
 	}
 }
 
+// fields calls visit for each stored value after the number of ranges.
+func (l *Lapse) fields(visit func(*uint64)) {
+	for word := range l.Sources {
+		visit(&l.Sources[word])
+	}
+	for i := range l.Ranges {
+		r := &l.Ranges[i]
+		for _, at := range []*segfile.Position{&r.From, &r.To} {
+			visit(&at.Segment)
+			visit(&at.Index)
+		}
+	}
+}
+
+// appendLapses appends those that fit. They only prevent duplicates, so they must not cost the cursor its note.
+func appendLapses(note []byte, lapses []Lapse) []byte {
+	for _, l := range lapses {
+		stored := []byte{byte(len(l.Ranges))}
+		l.fields(func(v *uint64) { stored = binary.AppendUvarint(stored, *v) })
+		if len(note)+len(stored) <= maxNoteBytes {
+			note = append(note, stored...)
+		}
+	}
+	return note
+}
+
 // Note returns the stored form of t.
 func (t *Tally) Note() cursorfile.Note {
 	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
@@ -100,7 +129,7 @@ func (t *Tally) Note() cursorfile.Note {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	hasDepartures := t.Withdrawn > 0 || t.Removing.Letters > 0
+	hasDepartures := t.Withdrawn > 0 || t.Removing.Letters > 0 || len(t.Lapses) > 0
 	hasCopies := len(t.Copies) > 0 || hasDepartures
 	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{} || hasCopies
 	if len(t.Coverages) > 0 || hasBackfill {
@@ -117,7 +146,7 @@ func (t *Tally) Note() cursorfile.Note {
 	if hasDepartures {
 		t.departures(write)
 	}
-	return cursorfile.Note{Data: b}
+	return cursorfile.Note{Data: appendLapses(b, t.Lapses)}
 }
 
 // Of returns the tally of a cursor. If the cursor has none that this version can read, it returns an empty one
@@ -181,6 +210,12 @@ func parse(b []byte) (t Tally, ok bool) {
 	}
 	if len(b) > 0 {
 		t.departures(read)
+	}
+	for ok && len(b) > 0 {
+		l := Lapse{Ranges: make(Ranges, b[0])}
+		b = b[1:]
+		l.fields(read)
+		t.Lapses = append(t.Lapses, l)
 	}
 	return t, ok
 }

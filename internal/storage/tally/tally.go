@@ -113,6 +113,8 @@ type Tally struct {
 	Gained, Backfilled SourceBits
 	// Copies says how far a backfill in parts has come.
 	Copies []Copy
+	// Lapses has what the sink had finished of the sources that it has lost. The newest is first.
+	Lapses []Lapse
 	// Sources is a hash of the sink's sources, and Rerouted is how far the cursor had come when they last changed.
 	// Before that position, a span may hold for some sources only.
 	Sources  uint64
@@ -160,6 +162,7 @@ func (t *Tally) Clone() Tally {
 	c := *t
 	c.Coverages = slices.Clone(t.Coverages)
 	c.Copies = slices.Clone(t.Copies)
+	c.Lapses = slices.Clone(t.Lapses)
 	c.Spans = slices.Clone(t.Spans)
 	c.Runs = slices.Clone(t.Runs)
 	return c

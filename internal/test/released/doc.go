@@ -26,6 +26,7 @@
 //	ranged     a cursor with a finished range, which fresh_first has delivered ahead of the backlog
 //	restarted  a lineage of 42 runs: those of confirmed segments, and one whose segment was found unsealed
 //	rerouted   a tally with a coverage, which proves that its sink has had the parked record of a removed sink
+//	lapsed     a tally with a lapse, which proves the same of a sink that gets a source back
 //	backfilled two added sinks that keep an order: the tally of one has backfilled routes, the other gained routes
 //	continued  a renamed sink in the roster, whose cursor has a receipt because it has gained a source
 //	copying    an added sink whose tally says how far its backfill in parts has come

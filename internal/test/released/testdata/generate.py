@@ -491,6 +491,38 @@ def rerouted(w: Work) -> None:
     w.finish(owed)
 
 
+def lapsed(w: Work) -> None:
+    def configure(**sources_of: list[str]) -> None:
+        sinks = "".join(
+            f'[[sink]]\nname = "{name}"\ntype = "http"\nsource = {json.dumps(sources)}\n[sink.http]\n'
+            f'url = "http://127.0.0.1:@ENDPOINT@/{name}"\n[sink.drain]\norder_key = "{{.order}}"\n'
+            for name, sources in sources_of.items())
+        w.configure(config("", '[source.file]\npaths = ["@DIR@/app.log"]\n' + sinks))
+
+    def is_parked() -> bool:
+        w.push([b'{"order": "other"}'])  # shows that the endpoint works
+        return bool(w.run("weir deadletter export --sink-name removed", check=False).strip())
+    failing = b'{"order": "failing"}'
+    w.endpoint.status = lambda path, body: 500 if (path, body) == ("/removed", failing) else 200
+    both = ["socket", "file"]
+    configure(removed=both, heir=both)
+    p = w.weir()
+    w.push([failing])
+    until(is_parked)
+    until(lambda: json.loads(w.run("weir status --json"))["backlog_records"] == 0)
+    stop(p)
+    configure(removed=both, heir=["file"])
+    w.endpoint.status = down
+    p = w.weir()
+    owed = w.push([b'{"order": "owed"}'])
+    stop(p)
+    shutil.rmtree(w.dir / "data/progress")  # it names the scratch directory; other kinds cover the format
+    for reserve in w.dir.glob("data/deadletter*/reserve"):  # they are large; the kind parked covers them
+        reserve.unlink()
+    configure(heir=both)  # only its lapse says that it has had the parked record
+    w.finish(owed)
+
+
 def backfilled(w: Work) -> None:
     def configure(*names: str) -> None:
         w.configure(config('key_env = "KEY"\n', "".join(
@@ -733,7 +765,7 @@ def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
     later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, backfilled, verified, subscribed,
-             connected, continued, copying, withdrawn)
+             connected, continued, copying, withdrawn, lapsed)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
