@@ -74,6 +74,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"3cfc378f-restarted", "3cfc378f-rerouted", "3cfc378f-parked", "4878aa01-backfilled",
 		"377ed397-encrypted", "377ed397-pushed", "377ed397-forwarded", "377ed397-ranged", "377ed397-parked",
 		"377ed397-backfilled", "af826343-continued", "af826343-copying", "fd0945b5-withdrawn",
+		"22dd509c-lapsed",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
