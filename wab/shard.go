@@ -256,6 +256,7 @@ func (s *Shard) SegmentStates(limit int) []SegmentState {
 		out = append(out, SegmentState{
 			Number: f.number, Bytes: f.off, Size: f.size, Records: f.index, Sealed: f.phase == sealed,
 			Active: f == s.active, Failed: f.failed != nil, Confirmed: f.index - f.recordsFrom(s.cursor.Next),
+			Unread: f.isUnread(),
 		})
 	}
 	return out

@@ -117,4 +117,5 @@ type SegmentState struct {
 	Sealed    bool
 	Active    bool // receives appends
 	Failed    bool // retired by a failed write or sync
+	Unread    bool // cannot be read yet, so Records is unknown
 }
