@@ -112,7 +112,7 @@ func (c *cursorStore) saveLineage() {
 	err := c.log.folder.SyncDirs(".", quarantine.Dir)
 	if err == nil {
 		st := c.loaded
-		st.Lineage = c.lineage
+		st.Lineage = *c.lineage.Load()
 		err = c.file.Save(st)
 	}
 	if err != nil { // The housekeeper tries again.
@@ -143,7 +143,8 @@ func (c *cursorStore) write(lazy bool) error {
 	c.changedAt = time.Time{}
 	st := cursorfile.State{
 		Next: c.Next, Highest: c.lastNumber, Synced: c.syncedPositionLocked(),
-		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished, Note: c.Note, Lineage: c.lineage,
+		Marks: append([]Position(nil), c.Marks...), Finished: c.Finished, Note: c.Note,
+		Lineage: *c.lineage.Load(),
 	}
 	draft := lazy && c.mayDraftLocked(st)
 	changed := c.Dirty || st.Synced != c.stored.Synced

@@ -108,3 +108,56 @@ func TestMissingKeyCostsOneWait(t *testing.T) {
 		})
 	}
 }
+
+// Without its key, the records of an unsealed segment cannot be counted. Its file can come back after they are
+// confirmed, because a removal is not synced. It must then count as foreign only if it has further records.
+func TestASegmentThatWasFoundWithoutItsKeyIsRecognizedLater(t *testing.T) {
+	for name, tc := range map[string]struct{ restarts, isLonger bool }{
+		"the key returns at once":       {},
+		"the key returns after a start": {restarts: true},
+		"the file has a further record": {isLonger: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newMergeHistory(t, 1)
+				key := bytes.Repeat([]byte{7}, segment.KeyBytes)
+				start := func(disk *vfstest.Disk, keys ...[]byte) (*wab.Log, *segment.Codec) {
+					codec, err := segment.NewCodec(false, keys...)
+					h.must(err)
+					log, err := wab.Open("", wab.Options{FS: disk, Codec: codec, SegmentBytes: 64 << 10, MinFreeBytes: -1})
+					h.must(err)
+					return log, codec
+				}
+				original := vfstest.NewDisk()
+				log, _ := start(original, key)
+				h.push(log.Shards()[0], 3)
+				synctest.Wait()
+				disk := original.Clone()
+				if tc.isLonger {
+					h.push(log.Shards()[0], 1)
+				}
+				returning := original.Clone()
+				closeLog(t, log)
+
+				log, codec := start(disk)
+				if tc.restarts {
+					closeLog(t, log)
+					log, _ = start(disk, key)
+				} else {
+					h.must(codec.AddKeys(key))
+				}
+				advance(time.Minute)
+				h.push(log.Shards()[0], 1)
+				h.confirm(log.Shards()[0], 1<<20)
+				closeLog(t, log)
+
+				h.copyOver(returning, disk, func() bool { return false })
+				log, _ = start(disk, key)
+				closeLog(t, log)
+				if kept := files(t, disk, quarantine.Dir, ".segment"); (len(kept) > 0) != tc.isLonger {
+					t.Errorf("the quarantine has %q", kept)
+				}
+			})
+		})
+	}
+}

@@ -64,7 +64,7 @@ func (l loader) load(fresh bool) error {
 	if err != nil {
 		return err
 	}
-	l.lineage = lineageOf(past, found, l.log.run)
+	l.lineage.Store(new(lineageOf(past, found, l.log.run)))
 	for _, r := range found.Segments {
 		f := l.adopt(r)
 		l.log.used.Add(f.bytes())
@@ -252,6 +252,8 @@ func (l loader) retryUnread() (failed bool) {
 		held, err := scanner.Examine(r)
 		switch {
 		case err == nil:
+			counted := lineage.Segment{Name: r.Name, Records: r.Records}
+			l.lineage.Store(new(lineage.WithCount(*l.lineage.Load(), counted)))
 			l.replaceUnread(old, l.adopt(r), held)
 			continue
 		case r.Partial: // even the readable parts are unusable

@@ -156,7 +156,7 @@ func (s *Shard) Note() cursorfile.Note {
 }
 
 // Lineage returns what a reader with a cursor file of its own stores there as cursorfile.State.Lineage.
-func (s *Shard) Lineage() lineage.Lineage { return s.lineage }
+func (s *Shard) Lineage() lineage.Lineage { return *s.lineage.Load() }
 
 // BeforeCursorSave has f called before each new position of the cursor is saved. f must not call StoreCursor.
 func (s *Shard) BeforeCursorSave(f func()) {

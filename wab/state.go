@@ -25,7 +25,8 @@ type shardState struct {
 	leftovers []*segmentFile // empty files awaiting removal; only the housekeeper uses it after Open
 	// savedThrough is the last segment that the progress files cover; also only for the housekeeper.
 	savedThrough uint64
-	lineage      lineage.Lineage // fixed by Open
+	// lineage is set by Open, and changes only when an unread segment becomes readable.
+	lineage atomic.Pointer[lineage.Lineage]
 
 	wakePreparer, wakeHousekeeper, stop chan struct{}
 

@@ -38,7 +38,7 @@ type span struct {
 // Segment is a segment with records that a run has found at its start.
 type Segment struct {
 	segfile.Name
-	Records uint64
+	Records uint64 // 0 if it cannot be read yet
 }
 
 // Past is what a start knows about earlier runs. The fields without a comment are those of the stored cursorfile.State.
@@ -115,13 +115,24 @@ func confirmedSpans(past Past, found []Segment) []span {
 // spanOf returns a span that ends with a segment.
 func spanOf(segment Segment, past Lineage) span {
 	s := span{run: uint32(segment.Run), last: segment.Number}
-	if records, ok := KnownRecords(past, segment.Name); ok {
+	if records, ok := KnownRecords(WithCount(past, segment), segment.Name); ok {
 		s = limit(s, records)
 	}
 	if segment.Suffix != segfile.SealedSuffix {
 		s = limit(s, segment.Records)
 	}
 	return s
+}
+
+// WithCount returns l with the records of a segment that could not be read when it was found. Otherwise a copy of that
+// segment would seem to have records that the log has never had.
+func WithCount(l Lineage, segment Segment) Lineage {
+	if known, isPartial := KnownRecords(l, segment.Name); !isPartial || known > 0 {
+		return l
+	}
+	spans := slices.Clone(l.spans)
+	spans[indexAt(l, segment.Number)].records = uint32(min(segment.Records, math.MaxUint32))
+	return Lineage{spans}
 }
 
 // limit returns s with no more than that many known records in its last segment.
