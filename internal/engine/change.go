@@ -264,7 +264,13 @@ func (e *Engine) returnToLog(only *sinkplan.Sink) {
 			return
 		}
 	}
-	_ = e.consumers.Close() // it reports its failures
+	// The removal of a named cursor can fail, or be undone by a power cut. With a tally, it would then count as the
+	// later cursor, and take the sink's balance back to this moment.
+	for _, named := range e.consumers.Consumers(only.Name) {
+		at, marks := named.Cursor()
+		named.ConfirmWithNote(at, marks, named.Finished(), cursorfile.Note{})
+	}
+	_ = e.consumers.Close() // it stores the cursors, and reports its failures
 	e.consumers = e.openFanout(nil)
 }
 

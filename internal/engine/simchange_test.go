@@ -174,6 +174,30 @@ func TestTheOnlySinkReturnsToTheCursorOfTheLog(t *testing.T) {
 	})
 }
 
+// A named cursor that came back would replace the tally with the one that the sink had when it left that cursor.
+func TestASinkThatHasReturnedToTheLogKeepsItsBalanceIfItsNamedCursorComesBack(t *testing.T) {
+	removalFails := vfstest.Fault{Kinds: vfstest.Remove, Name: "shard_*/cursor.*", Sticky: true, Err: syscall.EIO}
+	for name, faults := range map[string][]vfstest.Fault{"after a power cut": nil, "as it is not removed": {removalFails}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, func(w *world) {
+				changesOfSinks()[3].prepare(w)
+				for _, fault := range faults {
+					w.inject(fault)
+				}
+				w.must(w.start())
+				time.Sleep(time.Minute)
+				before := w.balanceOf(w.engine.Deliveries[0])
+				w.cutPower(vfstest.KeepNone)
+				w.must(w.start())
+				if after := w.balanceOf(w.engine.Deliveries[0]); after.Delivered != before.Delivered || after.AtLeast {
+					w.t.Errorf("the balance was %+v, and is %+v", before, after)
+				}
+				w.settle()
+			})
+		})
+	}
+}
+
 func TestARenamedSinkKeepsItsDeadLettersAndAnswersToItsOldNames(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		p := w.orderedEndpoint()
