@@ -24,7 +24,7 @@ type Cut struct {
 }
 
 func (c Cut) spares(l *deadletter.Letter) bool {
-	return c.Before != wab.Position{} && !wab.Position(placeOf(l)).Before(c.Before)
+	return c.Before != wab.Position{} && !wab.Position(placeOf(l).InLog()).Before(c.Before)
 }
 
 // Discard gives up the oldest spilled letters of each shard, and returns their number by shard. The worker notices

@@ -33,7 +33,7 @@ func (x *index) head(l *lane, key order.ID) Head {
 	case len(queue) == 0:
 		return Head{}
 	case queue[0].Value.failure != nil:
-		return Head{State: Failed, At: wab.Position(queue[0].At)}
+		return Head{State: Failed, At: queue[0].At.InLog()}
 	}
-	return Head{State: Moving, At: wab.Position(queue[0].At)}
+	return Head{State: Moving, At: queue[0].At.InLog()}
 }

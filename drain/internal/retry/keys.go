@@ -10,7 +10,6 @@ import (
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/order"
-	"github.com/weir-agent/weir/wab"
 )
 
 // keyOrder moves the key queues of an index. A key queue has the letters of one key, in the order of the log. Only the
@@ -58,7 +57,7 @@ func (k *keyOrder) addScanned(found []scannedKeyed) {
 		known := l.byKey.Find(letter.key, letter.at)
 		// The shard may have added a letter and not yet confirmed it, so only the log's word on others counts.
 		wasReady := known != nil && known.state == ready
-		if letter.state == ready && !wasReady && inLog[letter.shard].Has(wab.Position(letter.at)) {
+		if letter.state == ready && !wasReady && inLog[letter.shard].Has(letter.at.InLog()) {
 			letter.state = alsoInLog
 		}
 		if known == nil {
@@ -105,7 +104,7 @@ func (k *keyOrder) check(now time.Time) time.Time {
 	inLog := k.shards.Unacked()
 	for _, l := range k.index.lanes {
 		for key, queue := range turn.Sorted(k.sender.Turns, l.byKey.All(), l.byKey.Compare) {
-			if head := &queue[0]; head.Value.state == alsoInLog && !inLog[l.Shard].Has(wab.Position(head.At)) {
+			if head := &queue[0]; head.Value.state == alsoInLog && !inLog[l.Shard].Has(head.At.InLog()) {
 				head.Value.state = ready
 			}
 			k.advance(l, key)

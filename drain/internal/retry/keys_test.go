@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
@@ -69,4 +70,21 @@ func TestAScanThatAStopCutsShortLetsNoRecordOvertakeALetter(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Two directories that were merged number their segments alike, so only the run tells such letters apart.
+func TestLettersOfTwoRunsAtOnePositionAreAllDelivered(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		r.keys = 1
+		for run := range uint64(2) {
+			letter := deadletter.Letter{Parked: true}
+			letter.Segment = segfile.Name{Number: 1, Run: run + 1}.Address(0)
+			r.add(2, letter)
+		}
+		r.route.Order.OrderKey = "{.key}"
+		r.start(acceptAll)
+		if got := r.after(5 * time.Minute); !slices.Equal(got, []uint64{0, 0, 1, 1}) {
+			t.Errorf("delivered: %v", got)
+		}
+	})
 }

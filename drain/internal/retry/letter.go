@@ -82,7 +82,7 @@ type keyFailure struct {
 // placeOf returns the position that a letter had in its shard.
 func placeOf(l *deadletter.Letter) order.Position {
 	name, _ := segfile.ParseName(path.Base(l.Segment)) // the log made it
-	return order.Position{Segment: name.Number, Index: l.Index}
+	return order.Position{Segment: name.Number, Index: l.Index, Run: name.Run}
 }
 
 // blocksKey reports whether a letter blocks later records with its key.

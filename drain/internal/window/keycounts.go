@@ -29,7 +29,7 @@ const busyFactor = 8
 func (k *Keys) KeyCounts() *KeyCounts {
 	c := &KeyCounts{limits: k.limits, queues: map[order.ID]counted{}}
 	for key, queue := range k.queues.All() {
-		c.queues[key] = counted{records: len(queue), last: wab.Position(queue[len(queue)-1].At)}
+		c.queues[key] = counted{records: len(queue), last: queue[len(queue)-1].At.InLog()}
 		c.records += len(queue)
 	}
 	return c

@@ -41,7 +41,7 @@ type blockedRecord struct {
 	key    order.ID
 }
 
-func positionOf(span wab.Range) order.Position { return order.Position(span.From) }
+func positionOf(span wab.Range) order.Position { return order.PositionOf(span.From) }
 
 // NewKeys returns empty queues for a shard.
 func NewKeys(shard int, limits *threshold.Set) *Keys {
@@ -69,7 +69,7 @@ func (k *Keys) IsFirst(key order.ID, span wab.Range) bool {
 }
 
 // First returns the position of the first record of a key that the window has.
-func (k *Keys) First(key order.ID) wab.Position { return wab.Position(k.queues.Of(key)[0].At) }
+func (k *Keys) First(key order.ID) wab.Position { return k.queues.Of(key)[0].At.InLog() }
 
 // IsStuck reports whether Stuck has a key.
 func (k *Keys) IsStuck(key order.ID) bool {

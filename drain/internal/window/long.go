@@ -22,7 +22,7 @@ const (
 func (k *Keys) Long(horizon wab.Position, call pace.Size, readBefore time.Time) map[order.ID]bool {
 	sizes, total := map[order.ID]pace.Size{}, pace.Size{}
 	for key, queue := range k.queues.All() {
-		size := pace.Size{Records: k.queues.CountBefore(key, order.Position(horizon))}
+		size := pace.Size{Records: k.queues.CountBefore(key, order.PositionOf(horizon))}
 		for i := range size.Records {
 			size.Bytes += queue[i].Value.memory
 		}
@@ -70,7 +70,7 @@ func (k *Keys) Longest(n int) []Queue {
 		}
 	}
 	slices.SortFunc(all, func(a, b Queue) int {
-		return cmp.Or(b.Records-a.Records, order.Position(a.First).Compare(order.Position(b.First)))
+		return cmp.Or(b.Records-a.Records, order.PositionOf(a.First).Compare(order.PositionOf(b.First)))
 	})
 	return all[:min(n, len(all))]
 }

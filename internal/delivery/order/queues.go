@@ -11,12 +11,26 @@ import (
 // zero ID is for records without the field.
 type ID uint64
 
-// Position is a record's place in its shard. It converts to and from wab.Position.
-type Position struct{ Segment, Index uint64 }
+// Position is a record's place in its shard.
+type Position struct {
+	Segment, Index uint64
+	// Run tells apart the letters of merged directories, whose segments can have the same number. It is 0 for a
+	// record in the log, where each number occurs once.
+	Run uint64
+}
+
+// logPosition can be assigned to and from wab.Position, which this package does not import.
+type logPosition = struct{ Segment, Index uint64 }
+
+// PositionOf returns the position of a record in the log.
+func PositionOf(at logPosition) Position { return Position{Segment: at.Segment, Index: at.Index} }
+
+// InLog returns the position without its run.
+func (p Position) InLog() logPosition { return logPosition{Segment: p.Segment, Index: p.Index} }
 
 // Compare orders positions as the log does.
 func (p Position) Compare(q Position) int {
-	return cmp.Or(cmp.Compare(p.Segment, q.Segment), cmp.Compare(p.Index, q.Index))
+	return cmp.Or(cmp.Compare(p.Segment, q.Segment), cmp.Compare(p.Index, q.Index), cmp.Compare(p.Run, q.Run))
 }
 
 // Entry is an unfinished record, and what its owner knows about it.
