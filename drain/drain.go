@@ -207,8 +207,7 @@ func (d *Drain) SetAside(ctx context.Context, id record.ID) error {
 // Discard gives up the oldest records of the backlog, until about keepBytes of it are left. It cancels
 // the requests in flight, so some of those records may have arrived. It returns their number, which
 // ShardStats.Discarded also counts. Of the letters, only the deadletter.Spilled ones are backlog. Each counts
-// with what it took in the log. A segment that cannot be read yet stays.
-// It must be called while Run is running.
+// with what it took in the log. It must be called while Run is running.
 func (d *Drain) Discard(ctx context.Context, keepBytes int64) (records uint64, err error) {
 	records, err = d.discardInLog(ctx, keepBytes)
 	if err != nil || d.room.Store.Stats().Of(deadletter.Spilled).Letters == 0 {

@@ -30,13 +30,13 @@ func (w *shardWorker) run(ctx context.Context) error {
 // discard gives up the records before a position, and returns their number. No session may be running.
 func (w *shardWorker) discard(to wab.Position, reread []record.Source) (records uint64, err error) {
 	// They are counted before the cursor moves, so that no status shows an empty backlog without them.
-	err = w.log.Discard(to, reread, func(d source.Discarded) {
-		records = d.Records
+	err = w.log.Discard(to, reread, func(discarded, skipped uint64) {
+		records = discarded
 		w.meter.update(func(st *ShardStats) {
-			st.Discarded += d.Records
-			st.Skipped += d.Skipped
-			st.Confirmed = d.Cursor
-			st.Read = d.Cursor
+			st.Discarded += discarded
+			st.Skipped += skipped
+			st.Confirmed = to
+			st.Read = to
 		})
 	})
 	return records, err

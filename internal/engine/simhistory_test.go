@@ -17,7 +17,6 @@ import (
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/engine/sinkplan"
-	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/internal/test/turntest"
 	"github.com/weir-agent/weir/sinks"
@@ -465,11 +464,8 @@ func (h *history) flipBitOf(e *event, prefix string) (found bool) {
 
 func (h *history) discard() {
 	i := h.random.IntN(len(h.endpoints))
-	d, p := h.engine.Deliveries[i], h.endpoints[i]
-	h.period.hadLoss = true
-	n, err := d.Discard(context.Background(), tally.Discarded, oneOf[int64](h, 0, 4<<10))
-	p.discardedOfOthers += min(int64(n), h.lockedOfOthers(p))
-	h.tell("discard %d of %s: error %v", n, d.Name, err)
+	n, err := h.world.discard(i, oneOf[int64](h, 0, 4<<10))
+	h.tell("discard %d of %s: error %v", n, h.engine.Deliveries[i].Name, err)
 }
 
 func (h *history) drop() {

@@ -26,46 +26,39 @@ func (l *Log) Newest(bytes int64, end wab.Position) wab.Position {
 	return wab.Position{}
 }
 
-// Discarded says what a discard does.
-type Discarded struct {
-	Records uint64 // given up
-	Skipped uint64 // not needed by the sink
-	Cursor  wab.Position
-}
-
-// Discard gives up the records before a position, and saves the cursor. No Batcher may be running. It calls count
-// before the cursor moves. The records of the sources in reread are not counted, because they are copies whose
-// originals stay. A segment that cannot be read yet stays in the backlog, because its loss could not be counted.
-func (l *Log) Discard(to wab.Position, reread []record.Source, count func(Discarded)) error {
+// Discard moves the cursor forward to a position, and saves it. No Batcher may be running. Before the cursor moves,
+// count gets the records that are given up, and those that the sink did not need. The records of the sources
+// in reread are neither, because they are copies whose originals stay.
+func (l *Log) Discard(to wab.Position, reread []record.Source, count func(discarded, skipped uint64)) error {
 	at, _ := l.shard.Cursor()
 	if !at.Before(to) {
 		return nil
 	}
 	acked := tally.Union(l.shard.Finished())
-	unacked := tally.Ranges{{From: at, To: to}}.Without(acked).Without(l.unreadSegments())
-	finished := tally.Union(acked, unacked)
-	cursor := Earlier(finished.Skip(at), to)
+	unacked := tally.Ranges{{From: at, To: to}}.Without(acked)
+	hasUncounted := l.includesUnreadSegment(unacked) // before the count, because the segment may be read meanwhile
 	holes := l.Layout().Within(unacked)
 	skipped, copies := l.classify(holes, reread)
 	discarded := uint64(holes.Count()) - skipped - copies.Count()
-	count(Discarded{Records: discarded, Skipped: skipped, Cursor: cursor})
+	count(discarded, skipped)
 
 	l.oldBoundaries = nil
-	ahead := finished.Without(tally.Ranges{{To: cursor}})
-	outcome := tally.Outcome{Kind: tally.Discarded, Records: discarded, Ranges: unacked, Copies: copies}
-	l.Confirm(Checkpoint{Cursor: cursor, Acked: ahead, Outcomes: []tally.Outcome{outcome}})
+	outcome := tally.Outcome{
+		Kind: tally.Discarded, Records: discarded, Ranges: unacked, Copies: copies, HasUncounted: hasUncounted,
+	}
+	l.Confirm(Checkpoint{Cursor: to, Acked: acked.After(to), Outcomes: []tally.Outcome{outcome}})
 	return l.SaveCursor()
 }
 
-// unreadSegments returns all positions that the segments may have whose records are not known yet.
-func (l *Log) unreadSegments() (unread tally.Ranges) {
+// includesUnreadSegment reports whether the positions reach into a segment whose records are not known yet.
+func (l *Log) includesUnreadSegment(positions tally.Ranges) bool {
 	for _, seg := range l.shard.SegmentStates(math.MaxInt) {
-		if seg.Unread {
-			from := wab.Position{Segment: seg.Number, Index: 1}
-			unread.Add(wab.Range{From: from, To: wab.Position{Segment: seg.Number + 1, Index: 1}})
+		whole := wab.Range{From: wab.Position{Segment: seg.Number, Index: 1}, To: wab.Position{Segment: seg.Number + 1}}
+		if seg.Unread && positions.Overlaps(whole) {
+			return true
 		}
 	}
-	return unread
+	return false
 }
 
 // classify counts the records that the sink does not need, and finds those of the sources in reread. Records that

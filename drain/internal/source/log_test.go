@@ -160,7 +160,7 @@ func TestADiscardDoesNotCountTheRecordsOfOtherSinks(t *testing.T) {
 	router := route.New(sinks.Abilities{}, route.Config{Batch: pace.Size{Records: 10, Bytes: 100}})
 	l := New(shard, Config{Router: router, Sources: record.SetOf(0), Flush: NewFlush()})
 	var discarded, skipped uint64
-	err = l.Discard(wab.Position{Segment: 1, Index: 6}, nil, func(d Discarded) { discarded, skipped = d.Records, d.Skipped })
+	err = l.Discard(wab.Position{Segment: 1, Index: 6}, nil, func(d, s uint64) { discarded, skipped = d, s })
 	if err != nil || discarded != 2 || skipped != 3 {
 		t.Errorf("got %d discarded and %d skipped, %v, want 2 and 3", discarded, skipped, err)
 	}
@@ -172,7 +172,7 @@ func TestADiscardCountsOnlyUnacknowledgedRecords(t *testing.T) {
 	b := r.read(1)[0]
 	r.Confirm(Checkpoint{Cursor: b.Start(), Acked: b.Spans[1:2]})
 	var got uint64
-	if err := r.Discard(b.Spans[3].From, nil, func(d Discarded) { got = d.Records }); err != nil || got != 2 {
+	if err := r.Discard(b.Spans[3].From, nil, func(discarded, _ uint64) { got = discarded }); err != nil || got != 2 {
 		t.Errorf("got %d, %v, want 2", got, err)
 	}
 	wantWords(t, r.read(1)[0].List, "d")

@@ -12,7 +12,7 @@ import (
 // Losses is what an operator has yet to acknowledge.
 type Losses struct {
 	tally.Counts
-	Uncounted     bool      // damage has ever hit an unknown number of records
+	Uncounted     bool      // damage or a discard has ever hit an unknown number of records
 	LetterDamages uint64    // damaged regions of the dead-letter store
 	Unknown       int64     // records that nothing accounts for
 	Acknowledged  time.Time // when an operator last did

@@ -25,7 +25,8 @@ type Balance struct {
 	Withdrawn int64 `json:"withdrawn,omitempty"`
 	// Unknown counts the stored records that no other figure explains.
 	Unknown int64 `json:"unknown"`
-	// AtLeast means that damage, or a run of an earlier release, hides some records from Stored and GivenUp.
+	// AtLeast means that damage, a discard without a key, or a run of an earlier release, hides some records from Stored
+	// and GivenUp.
 	AtLeast bool `json:"at_least"`
 	// Estimated means that Waiting, and so Stored, has records that have not been read, and may be for other sinks.
 	Estimated bool `json:"estimated"`

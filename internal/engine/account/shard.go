@@ -121,6 +121,9 @@ func (s *Shard) discardedLocked(o tally.Outcome) tally.Outcome {
 	counted := holes.Count() - holes.Without(o.Ranges).Count()
 	o.Records -= min(counted, o.Records)
 	o.Kind = s.account.discardAs
+	if o.HasUncounted { // only the total grows, because this is no damage that an operator must acknowledge
+		s.tally.Total[tally.Uncounted]++
+	}
 	s.scanned.outdate()
 	return o
 }

@@ -29,7 +29,7 @@ const (
 	// Dropped and Vanished records were given up in the store: by an operator, or with a file of it.
 	Dropped
 	Vanished
-	// Uncounted is damage to an unknown number of records.
+	// Uncounted is damage to an unknown number of records. Its total also counts the discards of an unknown number.
 	Uncounted
 	// Items counts what the endpoint dropped from requests that it accepted.
 	Items
@@ -69,6 +69,8 @@ type Outcome struct {
 	Ranges  []cursorfile.Range
 	// Copies is the part of a discard's Ranges that counts as withdrawn, and not in Records.
 	Copies Ranges
+	// HasUncounted means that a discard's Ranges include a segment that could not be read, so Records is a lower bound.
+	HasUncounted bool
 }
 
 // Span is a range of records that did not take the usual way.
