@@ -431,3 +431,10 @@ def test_a_cancelled_call_drops_the_connection() -> None:
 
     with Server(late, answering(nack(Reason.EMPTY_PAYLOAD))) as server:
         asyncio.run(run(server.path))
+
+
+def test_a_missing_certificate_names_its_variable(monkeypatch):
+    for name in ("WEIR_TLS_CA", "WEIR_TLS_CERT", "WEIR_TLS_KEY"):
+        monkeypatch.delenv(name, raising=False)
+    with pytest.raises(ConnectError, match="WEIR_TLS_CERT must name an existing file"):
+        Client("weir+tls://localhost:1").push(b"a")

@@ -37,7 +37,7 @@ def connect(address: str, ssl_context: ssl.SSLContext | None = None) -> socket.s
             outer.close()
         # A missing certificate file must not pass for a missing socket, which is retried.
         cause = None if isinstance(err, FileNotFoundError) else err
-        remark = _expiry() if ssl_context is None else ""
+        remark = _advice_on_variables(err) if ssl_context is None else ""
         raise ConnectError(f"connect to {address}: {err}{remark}") from cause
     ours, inner = socket.socketpair()
     if ours.family in (socket.AF_INET, socket.AF_INET6):  # on Windows, the pair is a TCP connection
@@ -53,6 +53,13 @@ def _context_from_environment() -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.load_cert_chain(os.environ.get("WEIR_TLS_CERT", ""), os.environ.get("WEIR_TLS_KEY") or None)
     return context
+
+
+def _advice_on_variables(err: Exception) -> str:
+    """Return a remark if the environment variables explain an error. The ssl module does not name a missing file."""
+    if isinstance(err, FileNotFoundError):
+        return ": WEIR_TLS_CERT must name an existing file, and so must WEIR_TLS_KEY and WEIR_TLS_CA if they are set"
+    return _expiry()
 
 
 def _expiry() -> str:
