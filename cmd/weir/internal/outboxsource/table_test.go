@@ -55,6 +55,13 @@ func TestEachProblemAndWarningIsNamed(t *testing.T) {
 		"CREATE POLICY weir ON weir_leases":    func(_ *Options, c *catalog) { c.Leases.HidesRows = true },
 		"order_by is the timestamp created_at": func(o *Options, _ *catalog) { o.OrderBy = "created_at" },
 		"CREATE INDEX ON outbox (type);":       func(o *Options, _ *catalog) { o.OrderBy = "type" },
+		"order_by is the UUID aggregate": func(o *Options, c *catalog) {
+			o.OrderBy = "aggregate"
+			c.Outbox.column(o.OrderBy).Base = "uuid"
+		},
+		"ALTER SEQUENCE outbox_id_seq CACHE 1;": func(_ *Options, c *catalog) {
+			c.Outbox.column("id").Sequence = "outbox_id_seq"
+		},
 		`{header.COLUMN}: "host", "Type", "a b", "X-Weir-Unsendable".`: func(_ *Options, c *catalog) {
 			for _, name := range []string{"host", "Type", "a b", "X-Weir-Unsendable"} {
 				c.Outbox.Columns = append(c.Outbox.Columns, column{Name: name})
@@ -82,6 +89,16 @@ func TestTextStaysTextInSQL(t *testing.T) {
 	got := arrayOf([]string{`a'b`, `"\`, "NULL", null}, "text", func(s string) string { return s })
 	if want := `E'{"a''b","\\"\\\\","NULL",NULL}'::text[]`; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+// A key and its xmin can both come again after a crash, so a row is also recognized by the time of its creation.
+func TestAFinishedRowIsRecognizedByItsKeyItsXminAndItsTime(t *testing.T) {
+	finished := &row{version: version{key: "7", xmin: "801"}, created: "2026-01-02"}
+	got := usualTable(t).finishSQL([]*row{finished})
+	want := `E'{"801"}'::xid[], E'{"2026-01-02"}'::timestamp with time zone[]) d (k, x, c)`
+	if !strings.Contains(got, want) || !strings.Contains(got, `E'{"7"}'`) {
+		t.Errorf("got %s", got)
 	}
 }
 

@@ -150,6 +150,8 @@ var testedThrough = map[string][]string{
 	"weida":                      {"weida/queue"},
 	"internal/engine/account":    {"internal/engine", "cmd/weir/internal/handoff"},
 	"internal/engine/tracking":   {"internal/engine"},
+	"internal/system/s3client":   {"sinks/s3sink"},
+	"internal/system/unixsocket": {"internal/system/listeners"},
 	"cmd/weir/internal/givenurl": {"cmd/weir/internal/config"},
 }
 
