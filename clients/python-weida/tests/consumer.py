@@ -14,9 +14,6 @@ import weida
 def begin(job: weida.Delivery) -> tuple[str, int]:
     name, verb, n = job.body.decode().split()
     print(name, flush=True)
-    if verb == "crash":
-        time.sleep(int(n) / 1000)
-        os._exit(3)
     if verb == "block":
         time.sleep(int(n) / 1000)
     return verb, int(n)
@@ -24,6 +21,8 @@ def begin(job: weida.Delivery) -> tuple[str, int]:
 
 def end(job: weida.Delivery, verb: str, n: int) -> bool:
     """Returns whether to leave the loop."""
+    if verb == "crash":
+        os._exit(3)
     if verb == "requeue" and job.attempt <= n:
         job.requeue()
     elif verb == "reject":
@@ -37,7 +36,7 @@ def consume(addresses: list[str]) -> None:
     with weida.Consumer(addresses) as consumer:
         for job in consumer:
             verb, n = begin(job)
-            if verb == "wait":
+            if verb in ("wait", "crash"):
                 time.sleep(n / 1000)
             if end(job, verb, n):
                 break
@@ -47,7 +46,8 @@ async def consume_async(addresses: list[str]) -> None:
     async with weida.AsyncConsumer(addresses) as consumer:
         async for job in consumer:
             verb, n = begin(job)
-            if verb == "wait":
+            # A crash counts as an attempt only once the delivery's receipt is out, and the loop must run to send that.
+            if verb in ("wait", "crash"):
                 await asyncio.sleep(n / 1000)
             if end(job, verb, n):
                 break
