@@ -326,5 +326,6 @@ pub async fn serve(dir: &str, client: &str) -> Outcome {
     }
     println!("ready");
     tokio::io::stdin().read_to_end(&mut Vec::new()).await?;
-    Ok(())
+    // A return would close the endpoints under their tasks, which take that for a failure.
+    std::process::exit(0)
 }
