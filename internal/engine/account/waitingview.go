@@ -38,7 +38,10 @@ type Waiting struct {
 type waitingShard struct {
 	letters   []letterindex.Place // sorted by position
 	ofLetters tally.Ranges        // their positions
-	log       logCursor
+	// ahead has the positions of present and former letters that the log has not reached. They are from another data
+	// directory.
+	ahead tally.Ranges
+	log   logCursor
 }
 
 // View is the state of one shard at a look. The caller must not change its ranges.
@@ -49,11 +52,14 @@ type View struct {
 	Waiting tally.Ranges
 	// InLog has the positions in the log that the sink has not finished. Some may hold records that it does not take.
 	InLog tally.Ranges
-	// Finished has the positions that the sink has passed, and that have no letter. Unless it is also in Lost, such a
-	// record was accepted, or was given up on purpose.
+	// Finished has the positions that the sink has passed or whose letter is gone, and where no record waits. Unless it
+	// is also in Lost, such a record was accepted, or was given up on purpose.
 	Finished tally.Ranges
 	// Lost has the positions whose records may have been lost since the previous look, and some that were lost earlier.
 	Lost tally.Ranges
+	// Reused has the positions of other directories' letters that the log has reached since the previous look. An earlier
+	// copy of such a position lacks the log's record.
+	Reused tally.Ranges
 }
 
 // NewWaiting returns a Waiting that leaves out the records of some sources. The caller must close it.
@@ -93,6 +99,7 @@ func (w *Waiting) Look() []View {
 	w.losses = [2]uint64{losses, w.losses[0]}
 	for i, s := range a.shards {
 		v := &w.views[i]
+		w.shards[i].followLettersAhead(v, s.log.Stats().Committed)
 		v.Lost = s.damagedLocked()
 		if hasNewLoss { // Nothing says where a lost letter was.
 			v.Lost = tally.Union(v.Lost, v.Finished)
@@ -109,6 +116,16 @@ func (w *Waiting) Look() []View {
 		w.shards[i].log.closeIfPassed(v.InLog)
 	}
 	return w.views
+}
+
+// followLettersAhead adds to a view what the cursor cannot say, because it never passes a position that the log has not
+// reached. presentEnd is read after the letters, so no letter of this log lies beyond it.
+func (s *waitingShard) followLettersAhead(v *View, presentEnd wab.Position) {
+	foreign := s.ofLetters.After(presentEnd).Without(tally.Ranges{{To: presentEnd}})
+	ahead := tally.Union(s.ahead, foreign)
+	v.Reused = ahead.Without(everythingFrom(v.End))
+	s.ahead = ahead.Without(v.Reused)
+	v.Finished = tally.Union(v.Finished, s.ahead)
 }
 
 func everythingFrom(first wab.Position) tally.Ranges {

@@ -143,7 +143,7 @@ func (c *copier) look(g goal) {
 	c.collect()
 	for i := range c.shards {
 		s := &c.shards[i]
-		s.covered = s.covered.Without(c.views[i].Finished)
+		s.covered = s.covered.Without(c.views[i].Finished).Without(c.views[i].Reused)
 		s.missed = s.missed.Without(c.views[i].Finished)
 		s.due = wab.Range{To: c.dueBefore(i)}
 	}
@@ -194,6 +194,9 @@ func (c *copier) collect() {
 			o.claim = o.claim.Without(v.Finished)
 			o.hasFinished = true
 		}
+		if slices.ContainsFunc(o.claim, v.Reused.Overlaps) {
+			o.reused = tally.Union(o.reused, v.Reused)
+		}
 		if len(o.claim) == 0 && !o.isStored() { // The bucket may be down for long, so the memory is freed now.
 			o.body = []byte{}
 			o.isGone = !o.isSent
@@ -217,7 +220,7 @@ func (c *copier) dropGone() {
 func (c *copier) coverOnlyClaims() {
 	claims := make([][]wab.Range, len(c.shards))
 	for _, o := range c.objects {
-		claims[o.name.shard] = append(claims[o.name.shard], o.claim...)
+		claims[o.name.shard] = append(claims[o.name.shard], o.claim.Without(o.reused)...)
 	}
 	for i := range c.shards {
 		c.shards[i].covered = tally.Union(claims[i])

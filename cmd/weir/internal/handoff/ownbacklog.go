@@ -29,7 +29,9 @@ type ownObject struct {
 	// claim has the positions of those of its records that are neither finished nor in a later object. It may also have
 	// positions of records that the sink does not take.
 	claim tally.Ranges
-	keyID uint32
+	// reused has the positions at which it has a letter of another data directory, and lacks the log's later record.
+	reused tally.Ranges
+	keyID  uint32
 
 	// body is nil once the object is stored. isSent says that it may be stored nevertheless.
 	body   []byte
