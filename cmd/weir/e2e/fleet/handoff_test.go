@@ -22,6 +22,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
@@ -145,7 +146,7 @@ func (p *handoffPod) push(payloads ...string) *handoffPod {
 	return p
 }
 
-func (p *handoffPod) awaitHandoff(what string, holds func(*admin.Handoff) bool) {
+func (p *handoffPod) awaitHandoff(what string, holds func(*handoff.Status) bool) {
 	p.Await(what, func() bool {
 		var st admin.Status
 		return p.call("/api/v1/status", &st) == nil && holds(st.Handoff)
@@ -153,7 +154,7 @@ func (p *handoffPod) awaitHandoff(what string, holds func(*admin.Handoff) bool) 
 }
 
 func (p *handoffPod) awaitCopies() {
-	p.awaitHandoff("the copies", func(h *admin.Handoff) bool { return h.CopiedRecords > 0 && h.UncopiedRecords == 0 })
+	p.awaitHandoff("the copies", func(h *handoff.Status) bool { return h.CopiedRecords > 0 && h.UncopiedRecords == 0 })
 }
 
 // want runs a command, and checks its exit status and a part of its output.
@@ -320,7 +321,7 @@ func (d *deployment) adoptLargest(config, payload string) (adopter *handoffPod, 
 	owner.push("b").awaitCopies()
 	owner.wantStop(0, "records_handed_off=3")
 	adopter = d.newPod(config)
-	adopter.awaitHandoff("the adoption", func(h *admin.Handoff) bool { return h.AdoptedRecords >= 2 })
+	adopter.awaitHandoff("the adoption", func(h *handoff.Status) bool { return h.AdoptedRecords >= 2 })
 	return adopter, at.ID.String()
 }
 
@@ -406,7 +407,7 @@ func TestWithoutTheHandoffWeirAsksNobodyAndSendsNoAdoptedRecord(t *testing.T) {
 	d, bucket := newDeploymentInMemory(t)
 	d.newPod(d.config("api")).push("adopted").wantStop(0)
 	p := d.newPod(d.config("api"))
-	p.awaitHandoff("the adoption", func(h *admin.Handoff) bool { return h.AdoptedRecords == 1 })
+	p.awaitHandoff("the adoption", func(h *handoff.Status) bool { return h.AdoptedRecords == 1 })
 	p.wantStop(0)
 
 	credentials := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -25,7 +25,9 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
@@ -328,13 +330,13 @@ func statusWithOutboxAndHandoff(t *testing.T, text string) (st admin.Status) {
 		t.Fatal(err)
 	}
 	st.Sinks[0].Balance.Withdrawn = 3
-	st.Sources = append(st.Sources, admin.SourceState{Name: "outbox", Type: "outbox", Outbox: &admin.Outbox{
-		Table: "outbox", Role: admin.OutboxStandby, Holder: text + "\u202e", EstimatedRows: 1200, Warnings: []string{text},
+	st.Sources = append(st.Sources, admin.SourceState{Name: "outbox", Type: "outbox", Outbox: &outboxsource.Status{
+		Table: "outbox", Role: outboxsource.RoleStandby, Holder: text + "\u202e", EstimatedRows: 1200, Warnings: []string{text},
 	}})
-	st.Handoff = &admin.Handoff{
+	st.Handoff = &handoff.Status{
 		CopiedRecords: 204, UncopiedRecords: 37, UncopiedAgeSeconds: 1, ListedAt: new(time.Now()), OtherBacklogs: 2,
-		UnclaimedBacklogs: 1, Backlogs: []admin.HandoffBacklog{
-			{Name: text, State: admin.BacklogNoSink}, {Name: strings.Repeat("long", 20), State: admin.BacklogHeld},
+		UnclaimedBacklogs: 1, Backlogs: []handoff.BacklogStatus{
+			{Name: text, State: handoff.BacklogNoSink}, {Name: strings.Repeat("long", 20), State: handoff.BacklogHeld},
 		},
 	}
 	return st

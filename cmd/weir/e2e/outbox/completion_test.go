@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
@@ -17,7 +17,7 @@ func TestWaitsAndExits(t *testing.T) {
 	runAll(t, map[string]func(*site){
 		"a wait covers the rows that no poll has seen": func(s *site) {
 			a := s.start(settings{Source: deleting + "poll = '1h'"})
-			a.await("the first poll", func(o admin.Outbox) bool { return o.PollSeconds > 0 })
+			a.await("the first poll", func(o outboxsource.Status) bool { return o.PollSeconds > 0 })
 			s.insert(3, "e", "i")
 			s.wantText(a.run("drain", "wait"), "everything is delivered")
 			s.wantEqual("requests and rows", []any{len(s.endpoint.Accepted()), s.sql("SELECT count(*) FROM outbox")}, "[3 [0]]")
@@ -26,7 +26,7 @@ func TestWaitsAndExits(t *testing.T) {
 			s.insert(3, "e", "i")
 			s.sql("INSERT INTO weir_leases VALUES ('public.outbox', 'another', 'infinity')")
 			standby := s.start(settings{})
-			standby.awaitRole(admin.OutboxStandby)
+			standby.awaitRole(outboxsource.RoleStandby)
 			wait := standby.startWait()
 			wait.AwaitText(wait.Log, hasText("still waiting for at least 3 rows"))
 			s.insert(1, "later", "1")
@@ -41,12 +41,12 @@ func TestWaitsAndExits(t *testing.T) {
 			s.wantEqual("rows", s.sql("SELECT count(*) FROM outbox"), "[1]")
 			s.wantText(a.fail("drain", "wait", "--strict"), "1 dead letter")
 			b := s.start(settings{})
-			b.awaitRole(admin.OutboxStandby)
+			b.awaitRole(outboxsource.RoleStandby)
 			s.wantText(b.fail("drain", "wait", "--timeout", "1ms"), "at least 1 row", "only the weir that relays")
 		},
 		"a wait does not take a hidden table for an empty one": func(s *site) {
 			a := s.start(settings{Source: deleting + "poll = '1h'"})
-			a.awaitRole(admin.OutboxRelaying)
+			a.awaitRole(outboxsource.RoleRelaying)
 			s.sql("ALTER TABLE outbox ENABLE ROW LEVEL SECURITY")
 			s.wantText(a.fail("drain", "wait", "--timeout", "1ms"), "row security")
 		},
@@ -67,7 +67,7 @@ func TestWaitsAndExits(t *testing.T) {
 			a := s.start(settings{Env: strictExit})
 			a.run("drain", "pause")
 			s.insert(100, "e", "i % 20")
-			a.await("the copies", func(o admin.Outbox) bool { return o.ReadRows == 100 })
+			a.await("the copies", func(o outboxsource.Status) bool { return o.ReadRows == 100 })
 			_, err := a.Run([]byte("{}\n"), "push")
 			s.must(err)
 			if a.Stop() == nil {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/test/outboxrig"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
@@ -33,7 +34,7 @@ func TestAConfirmationDeletesNoRowOfARestoredBackup(t *testing.T) {
 	s := newSite(t, c, "")
 	s.sql("ALTER TABLE outbox ALTER created_at SET DEFAULT '2026-01-01'")
 	accept := s.hang()
-	s.start(settings{}).awaitRole(admin.OutboxRelaying)
+	s.start(settings{}).awaitRole(outboxsource.RoleRelaying)
 	s.must(c.Backup(t.Context()))
 	const versions = "SELECT id || ' ' || xmin FROM outbox ORDER BY id"
 	s.insert(20, "old", "i")
@@ -59,9 +60,9 @@ func TestSeveralRelays(t *testing.T) {
 	runAll(t, map[string]func(*site){
 		"two that are active only cause duplicates": func(s *site) {
 			s.sql("CREATE TABLE other (LIKE weir_leases INCLUDING ALL); GRANT ALL ON other TO relay")
-			s.start(settings{}).awaitRole(admin.OutboxRelaying)
+			s.start(settings{}).awaitRole(outboxsource.RoleRelaying)
 			s.start(settings{Source: deleting + "lease_table = 'other'\ntable = 'public.outbox'"}).
-				awaitRole(admin.OutboxRelaying)
+				awaitRole(outboxsource.RoleRelaying)
 			writers := s.app.Write(s.Context())
 			s.awaitAccepted(800)
 			writers.Stop()
@@ -86,7 +87,7 @@ func TestSeveralRelays(t *testing.T) {
 			a := s.start(brief)
 			s.insert(300, "e", "i % 20")
 			s.awaitRequest()
-			a.await("old rows", func(o admin.Outbox) bool { return o.OpenRows == 300 && o.OldestRowSeconds > 0 })
+			a.await("old rows", func(o outboxsource.Status) bool { return o.OpenRows == 300 && o.OldestRowSeconds > 0 })
 			s.must(a.Kill())
 			s.endpoint.AnswerAll(http.StatusOK)
 			b := s.start(settings{})
@@ -104,18 +105,18 @@ func TestSeveralRelays(t *testing.T) {
 			accept := s.hang()
 			a := s.start(brief)
 			s.insert(10, "e", "i")
-			a.await("the rows", func(o admin.Outbox) bool { return o.OpenRows == 10 })
+			a.await("the rows", func(o outboxsource.Status) bool { return o.OpenRows == 10 })
 			unlockRows := s.begin("SELECT FROM outbox FOR UPDATE") // so that they cannot be deleted
 			accept()
-			before := a.await("the confirmations", func(o admin.Outbox) bool { return len(o.Warnings) > 0 && o.OpenRows == 0 })
+			before := a.await("the confirmations", func(o outboxsource.Status) bool { return len(o.Warnings) > 0 && o.OpenRows == 0 })
 
 			s.refuse("later", http.StatusServiceUnavailable)
 			s.insert(1, "later", "99")
-			a.await("the later row", func(o admin.Outbox) bool { return o.OpenRows+o.HeldRows == 1 })
+			a.await("the later row", func(o outboxsource.Status) bool { return o.OpenRows+o.HeldRows == 1 })
 			unlockLease := s.begin("LOCK weir_leases")
 			s.until("the end of the term", func() bool { return a.status().Sinks[0].Balance.Withdrawn > 0 })
 			unlockLease("COMMIT")
-			a.await("another term", func(o admin.Outbox) bool { return o.Terms > before.Terms && o.PollSeconds > 0 })
+			a.await("another term", func(o outboxsource.Status) bool { return o.Terms > before.Terms && o.PollSeconds > 0 })
 			s.endpoint.AnswerAll(http.StatusOK)
 			unlockRows("COMMIT")
 			s.settleWithoutDuplicates()
@@ -123,13 +124,13 @@ func TestSeveralRelays(t *testing.T) {
 		"one that lacks a right makes way for a standby": func(s *site) {
 			s.sql("ALTER TABLE outbox ADD sent boolean")
 			a := s.start(settings{})
-			a.awaitRole(admin.OutboxRelaying)
+			a.awaitRole(outboxsource.RoleRelaying)
 			s.sql("GRANT UPDATE (sent) ON outbox TO relay")
 			b := s.start(settings{Source: "done = 'sent'"})
-			s.wantEqual("holder", b.awaitRole(admin.OutboxStandby).Holder, a.awaitRole(admin.OutboxRelaying).Name)
+			s.wantEqual("holder", b.awaitRole(outboxsource.RoleStandby).Holder, a.awaitRole(outboxsource.RoleRelaying).Name)
 			s.sql("REVOKE DELETE ON outbox FROM relay")
 			s.insert(1, "e", "i")
-			b.awaitRole(admin.OutboxRelaying)
+			b.awaitRole(outboxsource.RoleRelaying)
 		},
 	})
 }
@@ -146,7 +147,7 @@ func TestRowsThatFail(t *testing.T) {
 			s.must(os.RemoveAll(a.Data))
 			s.must(a.Start())
 			s.insert(100, "later", "i % 20")
-			a.await("the letter", func(o admin.Outbox) bool { return o.HeldRows+o.DeadRows == 1 && o.OpenRows == 0 })
+			a.await("the letter", func(o outboxsource.Status) bool { return o.HeldRows+o.DeadRows == 1 && o.OpenRows == 0 })
 			s.awaitRows(1)
 			a.run("deadletter", "drop", "--all", "--include-parked", "--yes")
 			s.awaitRows(0)
@@ -164,7 +165,7 @@ func TestRowsThatFail(t *testing.T) {
 			s.insert(60, "stuck", "99")
 			s.insert(10, "e", "i")
 			a := s.start(settings{Source: deleting + "max_rows = 50"})
-			o := a.await("the limit", func(o admin.Outbox) bool { return o.Limit == "max_rows" && o.StuckKey != "" })
+			o := a.await("the limit", func(o outboxsource.Status) bool { return o.Limit == "max_rows" && o.StuckKey != "" })
 			s.wantEqual("key, rows and level", []any{o.StuckKey, o.ReadRows, a.status().Level}, []any{99, 50, admin.Bad})
 			s.endpoint.AnswerAll(http.StatusOK)
 			s.settleWithoutDuplicates()
@@ -173,7 +174,7 @@ func TestRowsThatFail(t *testing.T) {
 			s.sql(`ALTER TABLE outbox ALTER payload TYPE text;
 				INSERT INTO outbox (aggregate, payload) SELECT 1, repeat('x', 8 << 20) FROM generate_series(1, 40)`)
 			a := s.start(settings{Sinks: "[sink]\ntype = 'http'\nhttp.url = 'http://" + testaddr.Reserve(s) + "'"})
-			o := a.await("the limit", func(o admin.Outbox) bool { return o.Limit != "" })
+			o := a.await("the limit", func(o outboxsource.Status) bool { return o.Limit != "" })
 			s.wantEqual("limit, rows and estimate", []any{o.Limit, o.ReadRows, o.EstimatedRows}, "[256 MiB 32 40]")
 		},
 		"a full WAL only slows the rows down": func(s *site) {
@@ -200,7 +201,7 @@ func TestRowsThatFail(t *testing.T) {
 			a.run("drain", "pause")
 			for round := range 4 {
 				s.insert(25, fmt.Sprint("e", round, "-"), "i % 20")
-				a.await("the copies", func(o admin.Outbox) bool { return o.OpenRows == 25*(round+1) })
+				a.await("the copies", func(o outboxsource.Status) bool { return o.OpenRows == 25*(round+1) })
 				_, err := a.Run([]byte(strings.Repeat("{}\n", 10)), "push")
 				s.must(err)
 			}
@@ -310,7 +311,7 @@ func TestOtherSessions(t *testing.T) {
 		},
 		"a long migration costs neither the lease nor a duplicate": func(s *site) {
 			a := s.start(settings{Source: "done = 'delete'\nlease = '4s'"})
-			a.awaitRole(admin.OutboxRelaying)
+			a.awaitRole(outboxsource.RoleRelaying)
 			end := s.begin("LOCK outbox")
 			a.awaitProblem("lock timeout")
 			const until = "SELECT until FROM weir_leases"
@@ -326,7 +327,7 @@ func TestOtherSessions(t *testing.T) {
 			s.insert(5, "e", "1")
 			s.awaitRequest()
 			s.sql("UPDATE outbox SET type = 'changed' WHERE payload->>'e' = 'e3'")
-			a.await("the new version", func(o admin.Outbox) bool { return o.ReadRows == 6 })
+			a.await("the new version", func(o outboxsource.Status) bool { return o.ReadRows == 6 })
 			accept()
 			s.settle()
 			s.wantEqual("the last request", typeOf(s.awaitAccepted(6)[5]), "changed")

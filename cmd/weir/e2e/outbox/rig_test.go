@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/outboxrig"
 	"github.com/weir-agent/weir/internal/test/testaddr"
@@ -230,7 +231,7 @@ func (r relay) status() (st admin.Status) {
 }
 
 // await polls the status of the outbox until it is as wanted.
-func (r relay) await(what string, isWanted func(admin.Outbox) bool) (o admin.Outbox) {
+func (r relay) await(what string, isWanted func(outboxsource.Status) bool) (o outboxsource.Status) {
 	r.site.Helper()
 	err := outboxrig.Await(r.site.Context(), what, func() bool {
 		sources := r.status().Sources
@@ -244,19 +245,19 @@ func (r relay) await(what string, isWanted func(admin.Outbox) bool) (o admin.Out
 	return o
 }
 
-func (r relay) awaitRole(role string) admin.Outbox {
+func (r relay) awaitRole(role string) outboxsource.Status {
 	r.site.Helper()
-	return r.await("the role "+role, func(o admin.Outbox) bool { return o.Role == role })
+	return r.await("the role "+role, func(o outboxsource.Status) bool { return o.Role == role })
 }
 
-func (r relay) awaitProblem(text string) admin.Outbox {
+func (r relay) awaitProblem(text string) outboxsource.Status {
 	r.site.Helper()
-	return r.await("the problem "+text, func(o admin.Outbox) bool { return strings.Contains(o.Problem, text) })
+	return r.await("the problem "+text, func(o outboxsource.Status) bool { return strings.Contains(o.Problem, text) })
 }
 
 func (r relay) awaitDead(n int) {
 	r.site.Helper()
-	r.await(fmt.Sprint(n, " dead rows"), func(o admin.Outbox) bool { return o.DeadRows == n })
+	r.await(fmt.Sprint(n, " dead rows"), func(o outboxsource.Status) bool { return o.DeadRows == n })
 }
 
 func (r relay) run(args ...string) string {

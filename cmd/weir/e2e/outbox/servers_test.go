@@ -34,7 +34,7 @@ func TestTheRelayFollowsAFailoverBetweenSeveralHosts(t *testing.T) {
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	await := func(what string, isWanted func(*admin.Outbox) bool) {
+	await := func(what string, isWanted func(*outboxsource.Status) bool) {
 		launchtest.Until(t, what, func() bool {
 			var st admin.Status
 			err := node.Admin().Call(t.Context(), http.MethodGet, "/api/v1/status", &st)
@@ -43,11 +43,11 @@ func TestTheRelayFollowsAFailoverBetweenSeveralHosts(t *testing.T) {
 	}
 	const insert = `INSERT INTO outbox (payload) VALUES ('{}')`
 	primary.Exec(insert)
-	await("the primary's row", func(o *admin.Outbox) bool { return o.FinishedRows == 1 })
+	await("the primary's row", func(o *outboxsource.Status) bool { return o.FinishedRows == 1 })
 	primary.Stop()
-	await("a failure", func(o *admin.Outbox) bool { return o.Role == admin.OutboxFailing })
+	await("a failure", func(o *outboxsource.Status) bool { return o.Role == outboxsource.RoleFailing })
 	standby.Exec("SELECT pg_promote()", "DELETE FROM outbox", insert)
-	await("the standby's row", func(o *admin.Outbox) bool { return o.FinishedRows == 2 && o.Terms > 1 })
+	await("the standby's row", func(o *outboxsource.Status) bool { return o.FinishedRows == 2 && o.Terms > 1 })
 	if log := node.Log.String(); hasText(pgtest.Password)(log) {
 		t.Errorf("the password is in the log output:\n%s", log)
 	}
@@ -60,7 +60,7 @@ func TestTheCopiesOfARemovedSourceAreWithdrawn(t *testing.T) {
 	s.endpoint.AnswerAll(http.StatusServiceUnavailable)
 	s.insert(10, "e", "i")
 	a := s.start(brief)
-	a.await("the copies", func(o admin.Outbox) bool { return o.ReadRows == 10 })
+	a.await("the copies", func(o outboxsource.Status) bool { return o.ReadRows == 10 })
 	s.must(a.Kill())
 	s.endpoint.AnswerAll(http.StatusOK)
 	plain, err := launch.NewWeir(launchtest.Build(t, "cmd/weir"), t.TempDir(), "[sink]\n"+s.app.HTTPSink(""))
@@ -84,7 +84,7 @@ func TestThePreviousReleaseSendsTheCopiesWithTheirIDs(t *testing.T) {
 	s.endpoint.AnswerAll(http.StatusServiceUnavailable)
 	s.insert(10, "e", "i")
 	a := s.start(brief)
-	a.await("the copies", func(o admin.Outbox) bool { return o.ReadRows == 10 })
+	a.await("the copies", func(o outboxsource.Status) bool { return o.ReadRows == 10 })
 	s.must(a.Kill())
 	s.endpoint.AnswerAll(http.StatusOK)
 	old, err := launch.NewWeir(previous, t.TempDir(), "[sink]\n"+s.app.HTTPSink("X-Type = '{header.type}'"))

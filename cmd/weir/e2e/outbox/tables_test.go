@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 )
 
 // ownTable is a table as an application would make it. Its rows have one aggregate.
@@ -88,7 +88,7 @@ func TestTheTablesOfApplications(t *testing.T) {
 			s.wantEqual("requests", each(s.endpoint.Begun(), func(r request) string { return typeOf(r) + " " + r.Body }),
 				table.want)
 			s.wantEqual("rows left", s.sql(table.left), "[0]")
-			s.wantEqual("missing index", a.awaitRole(admin.OutboxRelaying).MissingIndex, "")
+			s.wantEqual("missing index", a.awaitRole(outboxsource.RoleRelaying).MissingIndex, "")
 		}
 	}
 	scenarios["rows of very different sizes"] = func(s *site) {
@@ -175,8 +175,8 @@ func TestEachRemedyEndsItsProblem(t *testing.T) {
 	scenarios["no index"] = func(s *site) {
 		s.sql("ALTER TABLE outbox ADD sent_at timestamptz; GRANT UPDATE ON outbox TO relay")
 		a := s.start(settings{Source: "done = 'sent_at'"})
-		s.sql(a.await("the advice", func(o admin.Outbox) bool { return o.MissingIndex != "" }).MissingIndex)
-		a.await("no advice", func(o admin.Outbox) bool { return o.MissingIndex == "" })
+		s.sql(a.await("the advice", func(o outboxsource.Status) bool { return o.MissingIndex != "" }).MissingIndex)
+		a.await("no advice", func(o outboxsource.Status) bool { return o.MissingIndex == "" })
 	}
 	scenarios["a read-only database"] = func(s *site) {
 		s.insert(1, "e", "1")
@@ -199,12 +199,12 @@ func TestEachRemedyEndsItsProblem(t *testing.T) {
 	}
 	scenarios["a sequence that caches"] = func(s *site) {
 		s.sql("ALTER SEQUENCE outbox_id_seq CACHE 10")
-		o := s.start(settings{}).awaitRole(admin.OutboxRelaying)
+		o := s.start(settings{}).awaitRole(outboxsource.RoleRelaying)
 		s.wantText(strings.Join(o.Warnings, " "), "ALTER SEQUENCE outbox_id_seq CACHE 1;")
 	}
 	scenarios["rows that are deleted before their commit"] = func(s *site) {
 		a := s.start(settings{})
-		a.await("unseen rows", func(o admin.Outbox) bool {
+		a.await("unseen rows", func(o outboxsource.Status) bool {
 			s.sql("INSERT INTO outbox (payload) VALUES ('{}'); DELETE FROM outbox")
 			return o.UnseenRows > 0
 		})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/format/opening"
@@ -43,7 +44,7 @@ type Options struct {
 	// ScanFiles returns once the status covers everything that has been written to the tailed files.
 	ScanFiles func(context.Context) error
 	// OutboxRests counts the rows of each outbox source up to its mark. A source without a mark gets one.
-	OutboxRests func(ctx context.Context, marks map[string]*string) map[string]OutboxRest
+	OutboxRests func(ctx context.Context, marks map[string]*string) map[string]outboxsource.Rest
 	// ListBacklogs has the hand-off's bucket listed soon. Status.Handoff is busy until then.
 	ListBacklogs func()
 	// Records, if not nil, opens the dead letters.

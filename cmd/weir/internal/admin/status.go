@@ -46,10 +46,10 @@ type Status struct {
 	// Stale means that the disk has not answered in time, so the free space and the quarantine are as last seen.
 	Stale bool `json:"stale,omitempty"`
 
-	Writers   Writers    `json:"writers"`
-	Retention *Retention `json:"retention,omitempty"` // nil if wab.retention is off
-	Handoff   *Handoff   `json:"handoff,omitempty"`   // nil without [handoff]
-	Replays   []Replay   `json:"replays,omitempty"`   // those that are running
+	Writers   Writers         `json:"writers"`
+	Retention *Retention      `json:"retention,omitempty"` // nil if wab.retention is off
+	Handoff   *handoff.Status `json:"handoff,omitempty"`   // nil without [handoff]
+	Replays   []Replay        `json:"replays,omitempty"`   // those that are running
 
 	Shards      []Shard     `json:"shards"`
 	Requeued    Drain       `json:"requeued"` // delivery of requeued dead letters to the first sink
@@ -399,7 +399,7 @@ type SourceState struct {
 	HTTPSource
 	Records uint64 `json:"stored_records"`
 	// Outbox is nil unless the source relays an outbox table.
-	Outbox *Outbox `json:"outbox,omitempty"`
+	Outbox *outboxsource.Status `json:"outbox,omitempty"`
 	// Refusing is set for a minute after the source refused a sender for good.
 	Refusing bool `json:"refusing"`
 	// LastRefusal is the last sender that was turned away. Queries do not count.

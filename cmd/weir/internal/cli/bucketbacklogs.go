@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
@@ -37,7 +38,7 @@ func describeBucketWait(st *admin.Status) string {
 }
 
 // describeOtherBacklogs lists the backlogs that an idle daemon does not deliver.
-func describeOtherBacklogs(h *admin.Handoff) (parts []string) {
+func describeOtherBacklogs(h *handoff.Status) (parts []string) {
 	if h == nil {
 		return nil
 	}
@@ -51,7 +52,7 @@ func describeOtherBacklogs(h *admin.Handoff) (parts []string) {
 }
 
 // printKeptBacklogs names each backlog that an erasure has left in the bucket.
-func printKeptBacklogs(w io.Writer, h *admin.Handoff) {
+func printKeptBacklogs(w io.Writer, h *handoff.Status) {
 	if h == nil {
 		return
 	}
@@ -69,7 +70,7 @@ func printKeptBacklogs(w io.Writer, h *admin.Handoff) {
 }
 
 // printUndiscardedBacklogs says that a discard has not covered the backlogs of other weirs.
-func printUndiscardedBacklogs(w io.Writer, h *admin.Handoff, sink string) {
+func printUndiscardedBacklogs(w io.Writer, h *handoff.Status, sink string) {
 	if h == nil {
 		return
 	}

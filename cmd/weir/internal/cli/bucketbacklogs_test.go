@@ -6,20 +6,21 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
 )
 
 func TestAWaitNamesTheBacklogsThatItLeavesInTheBucket(t *testing.T) {
 	const held = "2 backlogs in the bucket that other weirs hold"
 	const unclaimed = "1 backlog in the bucket that this weir cannot adopt"
 	for _, c := range []struct {
-		status *admin.Handoff
+		status *handoff.Status
 		want   []string
 	}{
 		{nil, nil},
-		{&admin.Handoff{OtherBacklogs: 1, AdoptedBacklogs: 1}, nil},
-		{&admin.Handoff{OtherBacklogs: 2}, []string{held}},
-		{&admin.Handoff{OtherBacklogs: 1, UnclaimedBacklogs: 1}, []string{unclaimed}},
-		{&admin.Handoff{OtherBacklogs: 3, UnclaimedBacklogs: 1}, []string{held, unclaimed}},
+		{&handoff.Status{OtherBacklogs: 1, AdoptedBacklogs: 1}, nil},
+		{&handoff.Status{OtherBacklogs: 2}, []string{held}},
+		{&handoff.Status{OtherBacklogs: 1, UnclaimedBacklogs: 1}, []string{unclaimed}},
+		{&handoff.Status{OtherBacklogs: 3, UnclaimedBacklogs: 1}, []string{held, unclaimed}},
 	} {
 		if got := describeOtherBacklogs(c.status); !slices.Equal(got, c.want) {
 			t.Errorf("%+v: got %q, want %q", c.status, got, c.want)
@@ -29,13 +30,13 @@ func TestAWaitNamesTheBacklogsThatItLeavesInTheBucket(t *testing.T) {
 
 func TestAWaitSaysWhatKeepsItInTheBucket(t *testing.T) {
 	for _, c := range []struct {
-		status admin.Handoff
+		status handoff.Status
 		want   string
 	}{
-		{admin.Handoff{}, ""},
-		{admin.Handoff{Busy: true}, "the backlogs in the bucket"},
-		{admin.Handoff{Busy: true, OtherBacklogs: 2}, "2 backlogs in the bucket"},
-		{admin.Handoff{Busy: true, OtherBacklogs: 2, Failure: "HTTP 503"}, "the backlogs in the bucket (HTTP 503)"},
+		{handoff.Status{}, ""},
+		{handoff.Status{Busy: true}, "the backlogs in the bucket"},
+		{handoff.Status{Busy: true, OtherBacklogs: 2}, "2 backlogs in the bucket"},
+		{handoff.Status{Busy: true, OtherBacklogs: 2, Failure: "HTTP 503"}, "the backlogs in the bucket (HTTP 503)"},
 	} {
 		if got := describeBucketWait(&admin.Status{Handoff: &c.status}); got != c.want {
 			t.Errorf("%+v: got %q, want %q", c.status, got, c.want)
@@ -45,9 +46,9 @@ func TestAWaitSaysWhatKeepsItInTheBucket(t *testing.T) {
 
 func TestAnErasureAccountsForEveryBacklogThatItKeeps(t *testing.T) {
 	var out strings.Builder
-	printKeptBacklogs(&out, &admin.Handoff{
+	printKeptBacklogs(&out, &handoff.Status{
 		Target: "s3://b/", OwnBacklogs: []string{"own"}, OtherBacklogs: 3,
-		Backlogs: []admin.HandoffBacklog{{Name: "other", State: admin.BacklogHeld}},
+		Backlogs: []handoff.BacklogStatus{{Name: "other", State: handoff.BacklogHeld}},
 	})
 	for _, want := range []string{"kept s3://b/own/,", "kept s3://b/other/,", "kept 2 further backlogs in s3://b/\n"} {
 		if !strings.Contains(out.String(), want) {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 )
 
 // Trouble with delivery must not hide trouble with the disk.
@@ -49,11 +51,11 @@ func TestAWaitCountsAParkedRecordOnceAndSaysWhy(t *testing.T) {
 
 func TestStatusShowsTextFromADatabaseOrBucketAsText(t *testing.T) {
 	st := admin.Status{
-		Sources: []admin.SourceState{{Name: "outbox", Type: "outbox", Outbox: &admin.Outbox{
-			Table: "outbox", Role: admin.OutboxStandby, Holder: "pod\x1b[2J\n1", EstimatedRows: 12,
+		Sources: []admin.SourceState{{Name: "outbox", Type: "outbox", Outbox: &outboxsource.Status{
+			Table: "outbox", Role: outboxsource.RoleStandby, Holder: "pod\x1b[2J\n1", EstimatedRows: 12,
 		}}},
 		Sinks: []admin.SinkState{{Balance: admin.Balance{Since: time.Now(), Stored: 3, Withdrawn: 3}}},
-		Handoff: &admin.Handoff{
+		Handoff: &handoff.Status{
 			CopiedRecords: 204, UncopiedRecords: 37, UncopiedAgeSeconds: 1, ListedAt: new(time.Now()),
 			OtherBacklogs: 2, UnclaimedBacklogs: 1,
 		},

@@ -5,11 +5,12 @@ import (
 	"io"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
 // printHandoff writes the rows of the status table for the hand-off. h may be nil.
-func printHandoff(w io.Writer, h *admin.Handoff) {
+func printHandoff(w io.Writer, h *handoff.Status) {
 	if h == nil {
 		return
 	}

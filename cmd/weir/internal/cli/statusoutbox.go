@@ -5,23 +5,24 @@ import (
 	"io"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
 // printOutbox writes the rows of the status table for a source that relays an outbox.
-func printOutbox(w io.Writer, source string, o *admin.Outbox) {
+func printOutbox(w io.Writer, source string, o *outboxsource.Status) {
 	role := o.Role
 	switch o.Role {
-	case admin.OutboxRelaying:
+	case outboxsource.RoleRelaying:
 		role += " as " + admin.Printable(o.Name)
-	case admin.OutboxStandby:
+	case outboxsource.RoleStandby:
 		role += "; " + admin.Printable(o.Holder) + " holds the lease"
 	}
 	fmt.Fprintf(w, "%s source\ttable %s, %s\n", source, admin.Printable(o.Table), role)
-	if o.Role == admin.OutboxRelaying || o.Role == admin.OutboxStandby { // the others have not seen the table
+	if o.Role == outboxsource.RoleRelaying || o.Role == outboxsource.RoleStandby { // the others have not seen the table
 		fmt.Fprintf(w, "\t%s\n", describeWaitingRows(o))
 	}
-	if o.Role == admin.OutboxRelaying {
+	if o.Role == outboxsource.RoleRelaying {
 		fmt.Fprintf(w, "\t%d open, %d held, %d dead; %d finished since startup\n", o.OpenRows, o.HeldRows, o.DeadRows,
 			o.FinishedRows)
 	}
@@ -30,7 +31,7 @@ func printOutbox(w io.Writer, source string, o *admin.Outbox) {
 	}
 }
 
-func describeWaitingRows(o *admin.Outbox) string {
+func describeWaitingRows(o *outboxsource.Status) string {
 	if o.EstimatedRows == 0 {
 		return "no rows waiting"
 	}

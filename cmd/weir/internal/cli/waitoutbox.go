@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/completion"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
@@ -21,7 +22,7 @@ const outboxPollInterval = 250 * time.Millisecond
 
 // outboxWait follows the rows that were committed before weir drain wait began. The zero value has not asked yet.
 type outboxWait struct {
-	rests   map[string]admin.OutboxRest // by source
+	rests   map[string]outboxsource.Rest // by source
 	askedAt time.Time
 }
 

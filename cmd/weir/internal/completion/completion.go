@@ -20,6 +20,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 )
 
 // Verdict is the result of the rule.
@@ -103,7 +104,7 @@ func (r *Rest) AddQueue(q admin.DeadLetters, removed bool) {
 
 // AddOutbox counts the rows that were committed before a wait began. The held and dead ones are in a dead-letter queue
 // too, so they only matter if a new term has withdrawn those letters in between.
-func (r *Rest) AddOutbox(o admin.OutboxRest) {
+func (r *Rest) AddOutbox(o outboxsource.Rest) {
 	r.HasRows = r.HasRows || o.Waiting > 0 || o.Problem != ""
 	r.Parked = max(r.Parked, o.Held)
 	r.Dead = max(r.Dead, o.Dead)

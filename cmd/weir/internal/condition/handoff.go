@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
@@ -30,7 +31,7 @@ func (j *judge) handoff() {
 }
 
 // copies finds out whether this weir's own records would outlive its disk.
-func (j *judge) copies(h *admin.Handoff) {
+func (j *judge) copies(h *handoff.Status) {
 	uncopied := units.Count(h.UncopiedRecords, "record")
 	cause := ""
 	if h.Failure != "" {
@@ -75,7 +76,7 @@ func (j *judge) copies(h *admin.Handoff) {
 }
 
 // unclaimedBacklogs reports a backlog for another sink at once, because waiting does not help there.
-func (j *judge) unclaimedBacklogs(h *admin.Handoff) {
+func (j *judge) unclaimedBacklogs(h *handoff.Status) {
 	age := seconds(h.UnclaimedAgeSeconds)
 	isOld := h.UnclaimedBacklogs > 0 && age >= unclaimedAfter
 	if !isOld && h.BacklogsWithoutSink == 0 {
@@ -88,29 +89,29 @@ func (j *judge) unclaimedBacklogs(h *admin.Handoff) {
 	})
 }
 
-func adviceOnUnclaimed(h *admin.Handoff) string {
+func adviceOnUnclaimed(h *handoff.Status) string {
 	first := func(state string) int {
-		return slices.IndexFunc(h.Backlogs, func(b admin.HandoffBacklog) bool { return b.State == state })
+		return slices.IndexFunc(h.Backlogs, func(b handoff.BacklogStatus) bool { return b.State == state })
 	}
-	if at := first(admin.BacklogNoSink); at >= 0 {
+	if at := first(handoff.BacklogNoSink); at >= 0 {
 		b := h.Backlogs[at]
 		return fmt.Sprintf("One is for a sink named %q of type %q, which this weir lacks. Start a weir with that sink "+
 			"and the same handoff.url", b.Sink, b.SinkType)
 	}
 	switch {
-	case h.AdoptionWaits == admin.AdoptionWaitsForSink:
+	case h.AdoptionWaits == handoff.AdoptionWaitsForSink:
 		return "weir adopts them once its sink delivers again: check the endpoint, and whether delivery is paused"
-	case h.AdoptionWaits == admin.AdoptionWaitsForRoom:
+	case h.AdoptionWaits == handoff.AdoptionWaitsForRoom:
 		return "weir adopts them once it has room: requeue or drop dead letters, or give the log more space"
-	case first(admin.BacklogRefused) >= 0 && h.LastRefusalNeeds == "":
+	case first(handoff.BacklogRefused) >= 0 && h.LastRefusalNeeds == "":
 		return "One of their objects is damaged or foreign: move it out of the prefix"
-	case first(admin.BacklogRefused) >= 0:
+	case first(handoff.BacklogRefused) >= 0:
 		return "This weir cannot read one of their objects: start a weir that can"
 	}
 	return "weir adopts one backlog after another, and weir status --json lists them"
 }
 
-func (j *judge) refusedObjects(h *admin.Handoff) {
+func (j *judge) refusedObjects(h *handoff.Status) {
 	if h.RefusedObjects == 0 {
 		return
 	}
@@ -121,19 +122,19 @@ func (j *judge) refusedObjects(h *admin.Handoff) {
 	})
 }
 
-func adviceOnRefusal(h *admin.Handoff) string {
+func adviceOnRefusal(h *handoff.Status) string {
 	switch h.LastRefusalNeeds {
-	case admin.RefusalNeedsKey:
+	case handoff.RefusalNeedsKey:
 		return "Add that key, then run: weir reload"
-	case admin.RefusalNeedsUpgrade:
+	case handoff.RefusalNeedsUpgrade:
 		return "Upgrade weir, or let a later release deliver it"
-	case admin.RefusalNeedsAccess:
+	case handoff.RefusalNeedsAccess:
 		return "Allow weir to read it: check s3:GetObject, and the object's encryption and storage class"
 	}
 	return "No weir can deliver it, so move it out of the prefix"
 }
 
-func (j *judge) expiredLeases(h *admin.Handoff) {
+func (j *judge) expiredLeases(h *handoff.Status) {
 	last := h.LastExpiredAdoption
 	if last == nil || j.Now.Sub(*last) >= expiredLeaseShown {
 		return

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
@@ -19,7 +20,7 @@ const (
 type outboxJudge struct {
 	*judge
 	source string
-	outbox *admin.Outbox
+	outbox *outboxsource.Status
 }
 
 func (j *judge) outboxes() {
@@ -41,7 +42,7 @@ func (o outboxJudge) table() string { return fmt.Sprintf("table %q", o.outbox.Ta
 
 // failure ends its remedy with the problem, because that ends with the SQL that solves it.
 func (o outboxJudge) failure() {
-	if o.outbox.Role != admin.OutboxFailing {
+	if o.outbox.Role != outboxsource.RoleFailing {
 		return
 	}
 	o.add(admin.Condition{
@@ -128,7 +129,7 @@ func (o outboxJudge) unseenRows() {
 func (j *judge) tableRows() (wait, areUnknown bool) {
 	for _, s := range j.st.Sources {
 		if o := s.Outbox; o != nil {
-			isRelay := o.Role == admin.OutboxRelaying
+			isRelay := o.Role == outboxsource.RoleRelaying
 			hasRows := isRelay && o.EstimatedRows > int64(o.DeadRows)
 			wait = wait || hasRows
 			areUnknown = areUnknown || !isRelay

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 )
 
 // wantJudgement checks all conditions, and a part of their texts or of the answers.
@@ -33,36 +34,36 @@ func TestAWithdrawnCopyIsNoLoss(t *testing.T) {
 }
 
 func TestConditionsOfAnOutbox(t *testing.T) {
-	const relaying = admin.OutboxRelaying
+	const relaying = outboxsource.RoleRelaying
 	for name, c := range map[string]struct {
-		outbox     admin.Outbox
+		outbox     outboxsource.Status
 		linger     time.Duration
 		want, says string
 	}{
-		"an empty table": {outbox: admin.Outbox{Role: relaying}, says: "Everything has been delivered."},
-		"unread rows":    {outbox: admin.Outbox{Role: relaying, EstimatedRows: 5}, says: "Records are being delivered."},
-		"a standby":      {outbox: admin.Outbox{Role: admin.OutboxStandby, Holder: "a"}, says: "The backlog is empty."},
+		"an empty table": {outbox: outboxsource.Status{Role: relaying}, says: "Everything has been delivered."},
+		"unread rows":    {outbox: outboxsource.Status{Role: relaying, EstimatedRows: 5}, says: "Records are being delivered."},
+		"a standby":      {outbox: outboxsource.Status{Role: outboxsource.RoleStandby, Holder: "a"}, says: "The backlog is empty."},
 		"a missing right": {
-			outbox: admin.Outbox{Role: admin.OutboxFailing, Problem: "denied\x1b[2J: GRANT DELETE ON outbox TO weir;"},
+			outbox: outboxsource.Status{Role: outboxsource.RoleFailing, Problem: "denied\x1b[2J: GRANT DELETE ON outbox TO weir;"},
 			want:   "outbox_failing bad", says: `denied\x1b[2J: GRANT DELETE ON outbox TO weir;`,
 		},
 		"max_rows": {
-			outbox: admin.Outbox{Role: relaying, Limit: "max_rows", MaxRows: 9, StuckKey: "a\nb", StuckSink: "default"},
+			outbox: outboxsource.Status{Role: relaying, Limit: "max_rows", MaxRows: 9, StuckKey: "a\nb", StuckSink: "default"},
 			want:   "outbox_full bad", says: `Order key "a\nb"`,
 		},
 		"the limit of bytes": {
-			outbox: admin.Outbox{Role: relaying, Limit: "256 MiB"}, want: "outbox_full bad", says: "limit of 256 MiB",
+			outbox: outboxsource.Status{Role: relaying, Limit: "256 MiB"}, want: "outbox_full bad", says: "limit of 256 MiB",
 		},
-		"a young row":        {outbox: admin.Outbox{Role: relaying, OldestRowSeconds: 59}},
-		"an old row":         {outbox: admin.Outbox{Role: relaying, OldestRowSeconds: 60}, want: "outbox_behind warn"},
-		"a row that lingers": {outbox: admin.Outbox{Role: relaying, OldestRowSeconds: 200}, linger: 5 * time.Minute},
-		"a quick poll":       {outbox: admin.Outbox{Role: relaying, PollSeconds: 0.05}},
-		"a slow poll":        {outbox: admin.Outbox{Role: relaying, PollSeconds: 0.06}, want: "outbox_slow warn"},
+		"a young row":        {outbox: outboxsource.Status{Role: relaying, OldestRowSeconds: 59}},
+		"an old row":         {outbox: outboxsource.Status{Role: relaying, OldestRowSeconds: 60}, want: "outbox_behind warn"},
+		"a row that lingers": {outbox: outboxsource.Status{Role: relaying, OldestRowSeconds: 200}, linger: 5 * time.Minute},
+		"a quick poll":       {outbox: outboxsource.Status{Role: relaying, PollSeconds: 0.05}},
+		"a slow poll":        {outbox: outboxsource.Status{Role: relaying, PollSeconds: 0.06}, want: "outbox_slow warn"},
 		"no index": {
-			outbox: admin.Outbox{Role: relaying, PollSeconds: 0.1, MissingIndex: "CREATE INDEX ON outbox (id);"},
+			outbox: outboxsource.Status{Role: relaying, PollSeconds: 0.1, MissingIndex: "CREATE INDEX ON outbox (id);"},
 			want:   "outbox_unindexed warn", says: "CREATE INDEX ON outbox (id);",
 		},
-		"unseen rows": {outbox: admin.Outbox{Role: relaying, UnseenRows: 3}, want: "outbox_rows_unseen warn"},
+		"unseen rows": {outbox: outboxsource.Status{Role: relaying, UnseenRows: 3}, want: "outbox_rows_unseen warn"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene()

@@ -102,7 +102,7 @@ func (p *handoffPart) start() {
 	}
 }
 
-func (p *handoffPart) status() *admin.Handoff {
+func (p *handoffPart) status() *handoff.Status {
 	if p.handoff == nil {
 		return nil
 	}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/engine/tracking"
 	"github.com/weir-agent/weir/wab/segment"
 )
@@ -50,7 +49,7 @@ type adopterFigures struct {
 	lastExpired                 time.Time
 	// unfinished counts the copies in the log and the dead-letter queue.
 	unfinished int64
-	// waitsFor is admin.Handoff.AdoptionWaits.
+	// waitsFor is Status.AdoptionWaits.
 	waitsFor string
 	// isBusy is true unless all that the adopter has are letters, which may stay for long.
 	isBusy bool
@@ -320,7 +319,7 @@ func (a *adopter) figures() adopterFigures {
 
 // describe adds the adopter's figures to st, and returns the number of its unfinished copies. It is safe for concurrent
 // use.
-func (a *adopter) describe(st *admin.Handoff) (unfinished int64) {
+func (a *adopter) describe(st *Status) (unfinished int64) {
 	f := a.figures()
 	st.Adoptions += f.adoptions
 	st.AdoptedRecords += f.records

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
 // Bucket is the part of an object store under one prefix. All names are relative to that prefix. Each method makes one
@@ -151,8 +149,8 @@ func describe(operation string, err error) error {
 	return fmt.Errorf("%s the bucket: %w", operation, err)
 }
 
-func (c *client) requests() admin.HandoffRequests {
-	return admin.HandoffRequests{Put: c.puts.Load(), Get: c.gets.Load(), Delete: c.deletes.Load(), List: c.lists.Load()}
+func (c *client) requests() Requests {
+	return Requests{Put: c.puts.Load(), Get: c.gets.Load(), Delete: c.deletes.Load(), List: c.lists.Load()}
 }
 
 // pacer runs requests in parallel while the bucket works. After a failure, one request must succeed first.

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
 const (
@@ -84,7 +82,7 @@ type sighting struct {
 type refusals struct {
 	count int
 	last  string
-	needs string // see admin.Handoff.LastRefusalNeeds
+	needs string // see Status.LastRefusalNeeds
 }
 
 func (r *refusals) add(name string, reason error) {
@@ -92,11 +90,11 @@ func (r *refusals) add(name string, reason error) {
 	r.last = fmt.Sprintf("%.200q: %v", name, reason)
 	switch {
 	case errors.Is(reason, errMissingKey):
-		r.needs = admin.RefusalNeedsKey
+		r.needs = RefusalNeedsKey
 	case errors.Is(reason, errLaterVersion):
-		r.needs = admin.RefusalNeedsUpgrade
+		r.needs = RefusalNeedsUpgrade
 	case errors.Is(reason, errForAnotherWeir):
-		r.needs = admin.RefusalNeedsAccess
+		r.needs = RefusalNeedsAccess
 	default:
 		r.needs = ""
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/engine/tracking"
 	"github.com/weir-agent/weir/wab"
 )
@@ -55,7 +54,7 @@ func (a *adopter) feedOnce(ctx context.Context) (bool, error) {
 	case open > windowRecords/2 || a.windowBytes >= a.maxWindowBytes():
 		return false, nil
 	case !a.hasRoom():
-		a.counts.waitsFor = admin.AdoptionWaitsForRoom
+		a.counts.waitsFor = AdoptionWaitsForRoom
 		return false, nil
 	case b.unread[0].payloads == nil:
 		return true, a.load(ctx, b)
@@ -85,10 +84,10 @@ func (a *adopter) reserve(open int) bool {
 	isUnproven := open > 0 && time.Since(a.sink.Delivery.LastAccepted()) > longOutage
 	switch {
 	case isStuck:
-		a.counts.waitsFor = admin.AdoptionWaitsForSink
+		a.counts.waitsFor = AdoptionWaitsForSink
 		return false
 	case !a.hasRoom():
-		a.counts.waitsFor = admin.AdoptionWaitsForRoom
+		a.counts.waitsFor = AdoptionWaitsForRoom
 		return false
 	case isUnproven || open > windowRecords/2:
 		return false
@@ -287,7 +286,7 @@ func (a *adopter) append(b *adoptedBacklog, most int) (bool, error) {
 	}
 	err := a.store(slots, payloads)
 	if errors.Is(err, wab.ErrFull) || errors.Is(err, wab.ErrNoSpace) {
-		a.counts.waitsFor = admin.AdoptionWaitsForRoom
+		a.counts.waitsFor = AdoptionWaitsForRoom
 		return false, nil
 	}
 	if err != nil {

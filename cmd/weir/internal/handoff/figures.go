@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
@@ -105,7 +104,7 @@ func (c *copier) countUncopied(f copierFigures, adopted int64) int64 {
 }
 
 // describe adds the copier's figures to st. It is safe for concurrent use.
-func (c *copier) describe(st *admin.Handoff, adopted int64) {
+func (c *copier) describe(st *Status, adopted int64) {
 	f := c.figures()
 	st.CopiedRecords += f.copied
 	if uncopied := c.countUncopied(f, adopted); uncopied > 0 {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -36,12 +35,12 @@ func (w *world) orphan(counts ...int) *volume {
 	return p.volume
 }
 
-func (w *world) requests() (r admin.HandoffRequests) {
+func (w *world) requests() (r Requests) {
 	w.locked(func() { r = w.bucket.requests })
 	return r
 }
 
-func (w *world) wantStatus(p *pod, what string, holds func(*admin.Handoff) bool) {
+func (w *world) wantStatus(p *pod, what string, holds func(*Status) bool) {
 	w.t.Helper()
 	if st := p.status(); !holds(st) {
 		w.t.Errorf("want %s, but the status is %+v", what, st)
@@ -87,7 +86,7 @@ func TestAHundredIdlePodsMakeUnder40000RequestsADay(t *testing.T) {
 		w.background.Wait()
 		r := w.requests()
 		t.Logf("%+v", r)
-		if r != (admin.HandoffRequests{List: r.List}) || r.List >= 40_000 || r.List < 100*24*60/5 {
+		if r != (Requests{List: r.List}) || r.List >= 40_000 || r.List < 100*24*60/5 {
 			t.Errorf("the requests are %+v", r)
 		}
 	})
@@ -137,12 +136,12 @@ func TestTheStatusFollowsABacklog(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.setOutage(true)
 		owner := w.start().push(30)
-		w.wantStatus(owner, "30 records without a copy", func(h *admin.Handoff) bool {
+		w.wantStatus(owner, "30 records without a copy", func(h *Status) bool {
 			return h.CopiedRecords == 0 && h.UncopiedRecords == 30
 		})
 		time.Sleep(copyTime)
 		owner.push(5)
-		w.wantStatus(owner, "30 copies", func(h *admin.Handoff) bool {
+		w.wantStatus(owner, "30 copies", func(h *Status) bool {
 			isRecent := h.UncopiedAgeSeconds <= simInterval.Seconds()
 			return h.CopiedRecords == 30 && h.UncopiedRecords == 5 && isRecent && len(h.OwnBacklogs) == 1
 		})
@@ -150,16 +149,16 @@ func TestTheStatusFollowsABacklog(t *testing.T) {
 		other := w.start()
 		other.engine.Deliveries[0].Pause(true)
 		time.Sleep(time.Second)
-		w.wantStatus(other, "a lease whose holder may be dead", func(h *admin.Handoff) bool {
-			return h.HeldBacklogs() == 1 && h.Backlogs[0].State == admin.BacklogHeld && h.Busy
+		w.wantStatus(other, "a lease whose holder may be dead", func(h *Status) bool {
+			return h.HeldBacklogs() == 1 && h.Backlogs[0].State == BacklogHeld && h.Busy
 		})
 		time.Sleep(2 * renewalPause)
-		w.wantStatus(other, "a living holder", func(h *admin.Handoff) bool { return h.HeldBacklogs() == 1 && !h.Busy })
+		w.wantStatus(other, "a living holder", func(h *Status) bool { return h.HeldBacklogs() == 1 && !h.Busy })
 
 		owner.kill()
 		time.Sleep(leaseTime + time.Minute)
-		w.wantStatus(other, "an unclaimed backlog", func(h *admin.Handoff) bool {
-			waits := h.AdoptionWaits == admin.AdoptionWaitsForSink
+		w.wantStatus(other, "an unclaimed backlog", func(h *Status) bool {
+			waits := h.AdoptionWaits == AdoptionWaitsForSink
 			return h.UnclaimedBacklogs == 1 && h.UnclaimedAgeSeconds > 50 && waits && h.Busy
 		})
 
@@ -167,7 +166,7 @@ func TestTheStatusFollowsABacklog(t *testing.T) {
 		other.engine.Deliveries[0].Pause(false)
 		w.settle(10 * time.Second)
 		time.Sleep(time.Second)
-		w.wantStatus(other, "one finished adoption", func(h *admin.Handoff) bool {
+		w.wantStatus(other, "one finished adoption", func(h *Status) bool {
 			isCounted := h.Adoptions == 1 && h.ExpiredAdoptions == 1 && h.AdoptedRecords == 35
 			return isCounted && h.OtherBacklogs == 0 && !h.Busy && h.Failure == ""
 		})
@@ -183,7 +182,7 @@ func TestAFailingBucketDelaysNothingAndFailsTheStop(t *testing.T) {
 				w.setOutage(true)
 				p := w.start().push(10)
 				time.Sleep(time.Minute)
-				w.wantStatus(p, "a failure", func(h *admin.Handoff) bool {
+				w.wantStatus(p, "a failure", func(h *Status) bool {
 					return h.Failure != "" && h.FailedRequests > 0 && h.UncopiedRecords == 10 && h.UncopiedAgeSeconds > 55
 				})
 				w.setOutage(false)
@@ -195,7 +194,7 @@ func TestAFailingBucketDelaysNothingAndFailsTheStop(t *testing.T) {
 				if result := p.stop()[0]; result.IsComplete || time.Since(began) > simStopTime {
 					t.Errorf("after %v, the stop reports %+v", time.Since(began), result)
 				}
-				w.wantStatus(p, "an incomplete stop", func(h *admin.Handoff) bool { return h.IncompleteStop })
+				w.wantStatus(p, "an incomplete stop", func(h *Status) bool { return h.IncompleteStop })
 				w.wantLog(p, `level=ERROR msg="the hand-off is incomplete`)
 				w.wantLog(p, "records_not_copied=7")
 			})
@@ -247,7 +246,7 @@ func TestAnOutageOfTheBucketDoesNotExpireTheLeases(t *testing.T) {
 		w.setWeather(fine)
 		time.Sleep(time.Minute)
 		for _, p := range idle {
-			w.wantStatus(p, "no adoption", func(h *admin.Handoff) bool { return h.Adoptions == 0 && h.Failure == "" })
+			w.wantStatus(p, "no adoption", func(h *Status) bool { return h.Adoptions == 0 && h.Failure == "" })
 		}
 	})
 }
@@ -286,7 +285,7 @@ func TestARestartContinuesItsBacklog(t *testing.T) {
 						t.Errorf("a restart has changed the bucket from %q to %q", before, after)
 					}
 				}
-				w.wantStatus(p, "all copies", func(h *admin.Handoff) bool { return h.CopiedRecords == 60 })
+				w.wantStatus(p, "all copies", func(h *Status) bool { return h.CopiedRecords == 60 })
 				w.start()
 				time.Sleep(2 * leaseTime)
 				w.setOutage(false)
@@ -506,7 +505,7 @@ func TestAnObjectThatVanishesOrIsDeniedDoesNotBlockTheAdopter(t *testing.T) {
 			})
 			p := w.start()
 			time.Sleep(copyTime)
-			w.wantStatus(p, "a refusal only of an object that exists", func(h *admin.Handoff) bool {
+			w.wantStatus(p, "a refusal only of an object that exists", func(h *Status) bool {
 				return (h.RefusedObjects == 0) == vanishes && (w.missing() == 0) == vanishes && !h.Busy
 			})
 		})
@@ -630,7 +629,7 @@ func TestASlowSinkAdoptsAllTheSame(t *testing.T) {
 			p.push(1)
 			time.Sleep(time.Second / 2)
 		}
-		w.wantStatus(p, "an adoption", func(h *admin.Handoff) bool { return h.AdoptedRecords == 30 })
+		w.wantStatus(p, "an adoption", func(h *Status) bool { return h.AdoptedRecords == 30 })
 	})
 }
 
@@ -639,9 +638,9 @@ func TestOnlyASinkOfTheSameNameAndTypeAdopts(t *testing.T) {
 		w.orphan(10)
 		p := w.startWith(podOptions{sinkType: "kafka"})
 		time.Sleep(time.Minute)
-		w.wantStatus(p, "a backlog for another sink", func(h *admin.Handoff) bool {
+		w.wantStatus(p, "a backlog for another sink", func(h *Status) bool {
 			b := h.Backlogs[0]
-			isDescribed := b.State == admin.BacklogNoSink && b.Sink == "sink-0" && b.SinkType == "http"
+			isDescribed := b.State == BacklogNoSink && b.Sink == "sink-0" && b.SinkType == "http"
 			return isDescribed && h.BacklogsWithoutSink == 1 && h.Requests.Put == 0 && !h.Busy
 		})
 	})
@@ -664,7 +663,7 @@ func TestDeadLettersTravelWithoutTheirNeighborsAndShareALease(t *testing.T) {
 		if names := w.objectNames(); len(names) != 3+1 {
 			t.Errorf("want three dead letters and one lease, but the bucket has %q", names)
 		}
-		w.wantStatus(p, "no work", func(h *admin.Handoff) bool { return h.AdoptedBacklogs == 1 && !h.Busy })
+		w.wantStatus(p, "no work", func(h *Status) bool { return h.AdoptedBacklogs == 1 && !h.Busy })
 		p.kill()
 		w.locked(func() { w.endpoints[0].rejects = false })
 		w.start()
@@ -708,8 +707,8 @@ func TestAdoptionWaitsWhileTheQueueIsHalfFull(t *testing.T) {
 		w.setWeather(fine)
 		w.orphan(10)
 		time.Sleep(time.Minute)
-		w.wantStatus(p, "a wait for room", func(h *admin.Handoff) bool {
-			return h.AdoptionWaits == admin.AdoptionWaitsForRoom && h.UnclaimedBacklogs == 1
+		w.wantStatus(p, "a wait for room", func(h *Status) bool {
+			return h.AdoptionWaits == AdoptionWaitsForRoom && h.UnclaimedBacklogs == 1
 		})
 
 		w.locked(func() { w.endpoints[0].rejects = false })
@@ -740,15 +739,15 @@ func TestAWeirWithoutTheKeyAdoptsOnceItHasIt(t *testing.T) {
 		w.orphan(10, 10)
 		p := w.startWith(podOptions{keys: testKeys[1:]})
 		time.Sleep(time.Minute)
-		w.wantStatus(p, "a refusal", func(h *admin.Handoff) bool {
-			isRefused := h.Backlogs[0].State == admin.BacklogRefused && h.RefusedObjects == 1
-			needsKey := strings.Contains(h.LastRefusal, "needs the key") && h.LastRefusalNeeds == admin.RefusalNeedsKey
+		w.wantStatus(p, "a refusal", func(h *Status) bool {
+			isRefused := h.Backlogs[0].State == BacklogRefused && h.RefusedObjects == 1
+			needsKey := strings.Contains(h.LastRefusal, "needs the key") && h.LastRefusalNeeds == RefusalNeedsKey
 			return isRefused && needsKey && h.Requests.Put == 1 && !h.Busy
 		})
 		w.locked(func() { p.keys = [][]byte{testKeys[1], testKeys[0]} })
 		w.settle(20 * time.Second)
 		time.Sleep(time.Second)
-		w.wantStatus(p, "no refusal", func(h *admin.Handoff) bool { return h.RefusedObjects == 0 })
+		w.wantStatus(p, "no refusal", func(h *Status) bool { return h.RefusedObjects == 0 })
 	})
 }
 
@@ -774,7 +773,7 @@ func TestAnEmptyFolderIsClaimedOnlyNowAndThen(t *testing.T) {
 		w.orphan(10)
 		p := w.start()
 		time.Sleep(skipTime / 2)
-		w.wantStatus(p, "no backlog", func(h *admin.Handoff) bool {
+		w.wantStatus(p, "no backlog", func(h *Status) bool {
 			return h.Adoptions == 1 && h.OtherBacklogs == 0 && h.Requests.Put == 2 && !h.Busy
 		})
 	})

@@ -13,7 +13,6 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/format/uplink"
 )
 
@@ -89,9 +88,9 @@ func TestAnUnusableObjectIsReportedAndStays(t *testing.T) {
 				if w.missing() != wantMissing || len(names) != wantObjects || !slices.Contains(names, betweenTheShards) {
 					t.Errorf("%d records are missing, and the bucket has %q", w.missing(), names)
 				}
-				w.wantStatus(p, c.reason, func(h *admin.Handoff) bool {
+				w.wantStatus(p, c.reason, func(h *Status) bool {
 					isNamed := strings.Contains(h.LastRefusal, betweenTheShards) && strings.Contains(h.LastRefusal, c.reason)
-					return isNamed && h.RefusedObjects == 1 && h.Backlogs[0].State == admin.BacklogRefused && !h.Busy
+					return isNamed && h.RefusedObjects == 1 && h.Backlogs[0].State == BacklogRefused && !h.Busy
 				})
 				w.wantLog(p, "cannot adopt an object")
 			})
@@ -117,7 +116,7 @@ func TestOddNamesAreReportedAndStay(t *testing.T) {
 		if names := w.objectNames(); w.missing() > 0 || !slices.Equal(names, odd) {
 			t.Errorf("%d records are missing, and the bucket has %q", w.missing(), names)
 		}
-		w.wantStatus(p, "a printable refusal", func(h *admin.Handoff) bool {
+		w.wantStatus(p, "a printable refusal", func(h *Status) bool {
 			isPrintable := !strings.ContainsFunc(h.LastRefusal, func(r rune) bool { return !strconv.IsPrint(r) })
 			return h.RefusedObjects == len(odd) && isPrintable && len(h.LastRefusal) < 1000
 		})
@@ -152,7 +151,7 @@ func TestAnEndlessListingIsCutAndReported(t *testing.T) {
 		failures := &trouble{log: discard, failing: map[any]failure{}}
 		d := newDirectory(c, failures)
 		_ = d.list(t.Context())
-		var st admin.Handoff
+		var st Status
 		d.describe(&st, nil)
 		_, err := failures.current()
 		if err != errTooManyEntries || c.requests().List != wantPages || !st.Busy {

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain/deadletter"
 )
 
@@ -26,7 +25,7 @@ func (w *world) startWithDeadLetter() *pod {
 func TestACopierWithADeadLetterIsBusyUntilTheOtherCopiesAreDeleted(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		p := w.startWithDeadLetter()
-		w.wantStatus(p, "no work", func(h *admin.Handoff) bool { return h.CopiedRecords == 1 && !h.Busy })
+		w.wantStatus(p, "no work", func(h *Status) bool { return h.CopiedRecords == 1 && !h.Busy })
 
 		w.setOutage(true)
 		p.push(10)
@@ -34,11 +33,11 @@ func TestACopierWithADeadLetterIsBusyUntilTheOtherCopiesAreDeleted(t *testing.T)
 		w.setWeather(down)
 		w.setOutage(false)
 		time.Sleep(time.Minute)
-		w.wantStatus(p, "copies to delete", func(h *admin.Handoff) bool { return h.Busy })
+		w.wantStatus(p, "copies to delete", func(h *Status) bool { return h.Busy })
 
 		w.setWeather(fine)
 		time.Sleep(time.Minute)
-		w.wantStatus(p, "no work", func(h *admin.Handoff) bool { return h.CopiedRecords == 1 && !h.Busy })
+		w.wantStatus(p, "no work", func(h *Status) bool { return h.CopiedRecords == 1 && !h.Busy })
 	})
 }
 
@@ -73,6 +72,6 @@ func TestAnAdopterWithADeadLetterIsBusyWhileItsSinkDelivers(t *testing.T) {
 		w.locked(func() { w.endpoints[0].latency = 4 * time.Second })
 		p.handoff.Refresh()
 		time.Sleep(2 * time.Second)
-		w.wantStatus(p, "an adoption in progress", func(h *admin.Handoff) bool { return h.AdoptedBacklogs == 1 && h.Busy })
+		w.wantStatus(p, "an adoption in progress", func(h *Status) bool { return h.AdoptedBacklogs == 1 && h.Busy })
 	})
 }

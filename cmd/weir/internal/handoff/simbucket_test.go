@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
 // weather is how the simulated bucket treats requests.
@@ -34,7 +32,7 @@ type simBucket struct {
 	// keepsFolders makes it list each folder that has ever had an object, as some servers do.
 	keepsFolders bool
 	folders      map[string]bool
-	requests     admin.HandoffRequests
+	requests     Requests
 	// denies, unless it is nil, says which objects must not be read.
 	denies func(name string) bool
 	// failsUpload, unless it is nil, says which objects cannot be stored at present.

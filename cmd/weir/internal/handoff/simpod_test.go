@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/engine"
@@ -174,7 +173,7 @@ func (p *pod) currentKeys() [][]byte {
 	return p.keys
 }
 
-func (p *pod) status() *admin.Handoff { return p.handoff.Status() }
+func (p *pod) status() *Status { return p.handoff.Status() }
 
 // push stores n records, which take turns among the order keys. A key keeps to one shard, as a producer does.
 func (p *pod) push(n int) *pod {

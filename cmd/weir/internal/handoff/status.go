@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
 // Status describes the hand-off. It does no I/O.
-func (h *Handoff) Status() *admin.Handoff {
-	st := &admin.Handoff{
+func (h *Handoff) Status() *Status {
+	st := &Status{
 		Target: h.target, IntervalSeconds: h.interval.Seconds(), IncompleteStop: h.stoppedIncomplete.Load(),
 		Requests: h.client.requests(), FailedRequests: h.client.failures.Load(),
 	}
@@ -23,7 +21,7 @@ func (h *Handoff) Status() *admin.Handoff {
 		sinks = append(sinks, s.id)
 	}
 	// A backlog moves from the directory to an adopter and back, so the directory is asked before and after.
-	var before admin.Handoff
+	var before Status
 	h.directory.describe(&before, sinks)
 	st.Busy = before.Busy
 	for _, s := range h.sinks {
@@ -35,7 +33,7 @@ func (h *Handoff) Status() *admin.Handoff {
 }
 
 // describe adds the other backlogs to st. sinks are those of this weir.
-func (d *directory) describe(st *admin.Handoff, sinks []SinkID) {
+func (d *directory) describe(st *Status, sinks []SinkID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.listedAt.IsZero() {
@@ -57,13 +55,13 @@ func (d *directory) describe(st *admin.Handoff, sinks []SinkID) {
 			st.Busy = st.Busy || d.isOfferedLocked(name, s)
 			continue
 		}
-		b := admin.HandoffBacklog{Name: string(name), Sink: s.sink.Name, SinkType: s.sink.Type}
+		b := BacklogStatus{Name: string(name), Sink: s.sink.Name, SinkType: s.sink.Type}
 		hasSink := slices.Contains(sinks, s.sink)
 		b.State = d.stateLocked(name, s, hasSink)
 		switch b.State {
-		case admin.BacklogAdopted:
+		case BacklogAdopted:
 			st.AdoptedBacklogs++
-		case admin.BacklogHeld:
+		case BacklogHeld:
 			mayBeAbandoned := hasSink && !s.isRenewed
 			st.Busy = st.Busy || mayBeAbandoned
 		default:
@@ -72,7 +70,7 @@ func (d *directory) describe(st *admin.Handoff, sinks []SinkID) {
 			st.UnclaimedAgeSeconds = max(st.UnclaimedAgeSeconds, b.UnclaimedSeconds)
 			st.Busy = st.Busy || hasSink && d.isOfferedLocked(name, s)
 		}
-		if b.State == admin.BacklogNoSink {
+		if b.State == BacklogNoSink {
 			st.BacklogsWithoutSink++
 		}
 		st.RefusedObjects += s.refused.count
@@ -85,27 +83,27 @@ func (d *directory) describe(st *admin.Handoff, sinks []SinkID) {
 	}
 	st.OtherBacklogs = len(st.Backlogs)
 	slices.SortFunc(st.Backlogs, compareBacklogs)
-	st.Backlogs = st.Backlogs[:min(len(st.Backlogs), admin.MaxHandoffBacklogs)]
+	st.Backlogs = st.Backlogs[:min(len(st.Backlogs), MaxListedBacklogs)]
 }
 
 func (d *directory) stateLocked(name backlogName, s *sighting, hasSink bool) string {
 	switch {
 	case d.roles[name] == adopts:
-		return admin.BacklogAdopted
+		return BacklogAdopted
 	case s.freeSince.IsZero():
-		return admin.BacklogHeld
+		return BacklogHeld
 	case !hasSink:
-		return admin.BacklogNoSink
+		return BacklogNoSink
 	case s.refused.count > 0:
-		return admin.BacklogRefused
+		return BacklogRefused
 	}
-	return admin.BacklogUnclaimed
+	return BacklogUnclaimed
 }
 
 // compareBacklogs puts those first that need an operator.
-func compareBacklogs(a, b admin.HandoffBacklog) int {
+func compareBacklogs(a, b BacklogStatus) int {
 	states := []string{
-		admin.BacklogRefused, admin.BacklogNoSink, admin.BacklogUnclaimed, admin.BacklogAdopted, admin.BacklogHeld,
+		BacklogRefused, BacklogNoSink, BacklogUnclaimed, BacklogAdopted, BacklogHeld,
 	}
 	byState := cmp.Compare(slices.Index(states, a.State), slices.Index(states, b.State))
 	return cmp.Or(byState, cmp.Compare(a.Name, b.Name))

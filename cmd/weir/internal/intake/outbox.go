@@ -10,7 +10,7 @@ import (
 // outbox is an outbox source.
 type outbox struct {
 	name string
-	rest func(ctx context.Context, mark *string) admin.OutboxRest
+	rest func(ctx context.Context, mark *string) outboxsource.Rest
 }
 
 func openOutbox(h host, o outboxsource.Options) (opened, error) {
@@ -30,8 +30,8 @@ func openOutbox(h host, o outboxsource.Options) (opened, error) {
 }
 
 // OutboxRests counts the rows of each outbox up to its mark. Both maps are keyed by the names of the sources.
-func (i *Intake) OutboxRests(ctx context.Context, marks map[string]*string) map[string]admin.OutboxRest {
-	rests := map[string]admin.OutboxRest{}
+func (i *Intake) OutboxRests(ctx context.Context, marks map[string]*string) map[string]outboxsource.Rest {
+	rests := map[string]outboxsource.Rest{}
 	for _, o := range i.outboxes {
 		rests[o.name] = o.rest(ctx, marks[o.name])
 	}

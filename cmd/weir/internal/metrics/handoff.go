@@ -1,7 +1,5 @@
 package metrics
 
-import "github.com/weir-agent/weir/cmd/weir/internal/admin"
-
 // handoffSeries lists the series that exist only with the hand-off.
 var handoffSeries = []seriesDef{
 	{"weir_handoff_copied_records", "Undelivered records that have a copy in the bucket, summed over the sinks.", nil},
@@ -23,7 +21,7 @@ var handoffSeries = []seriesDef{
 	{"weir_handoff_failed_requests_total", "Requests to the bucket that failed.", nil},
 }
 
-func collectHandoff(h *admin.Handoff, gauge func(string, float64, ...string), count func(string, uint64, ...string)) {
+func collectHandoff(h *handoff.Status, gauge func(string, float64, ...string), count func(string, uint64, ...string)) {
 	gauge("weir_handoff_copied_records", float64(h.CopiedRecords))
 	gauge("weir_handoff_uncopied_records", float64(h.UncopiedRecords))
 	gauge("weir_handoff_uncopied_age_seconds", h.UncopiedAgeSeconds)

@@ -24,10 +24,10 @@ var outboxSeries = []seriesDef{
 	{"weir_outbox_errors_total", "Failed attempts to use the database.", []string{"source"}},
 }
 
-func collectOutbox(source string, o *admin.Outbox, gauge func(string, float64, ...string),
+func collectOutbox(source string, o *outboxsource.Status, gauge func(string, float64, ...string),
 	count func(string, uint64, ...string),
 ) {
-	for _, role := range []string{admin.OutboxStarting, admin.OutboxRelaying, admin.OutboxStandby, admin.OutboxFailing} {
+	for _, role := range []string{outboxsource.RoleStarting, outboxsource.RoleRelaying, outboxsource.RoleStandby, outboxsource.RoleFailing} {
 		gauge("weir_outbox_role", flag(o.Role == role), source, role)
 	}
 	gauge("weir_outbox_holder_info", 1, source, admin.Printable(o.Holder)) // a label must be valid UTF-8

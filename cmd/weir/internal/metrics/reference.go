@@ -9,6 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
+	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/histogram"
 )
 
@@ -90,8 +92,8 @@ func sample() Source {
 				HTTPSource: &admin.HTTPSource{},
 				Hubs:       make([]admin.Hub, 1),
 				FileSource: &admin.FileSource{},
-				Sources:    []admin.SourceState{{RefusedSignatures: admin.NoRefusedSignatures(), Outbox: &admin.Outbox{}}},
-				Handoff:    &admin.Handoff{},
+				Sources:    []admin.SourceState{{RefusedSignatures: admin.NoRefusedSignatures(), Outbox: &outboxsource.Status{}}},
+				Handoff:    &handoff.Status{},
 				Producers:  admin.Producers{Frames: map[string]uint64{"": 0}, Nacks: map[string]uint64{"": 0}},
 			}
 		},

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/stages"
 )
 
@@ -19,9 +18,9 @@ func (o *Options) TryLogin() error { return nil }
 type Source interface {
 	Run(context.Context) error
 	Close() error
-	Stats() admin.Outbox
+	Stats() Status
 	Work() stages.Work
-	Rest(ctx context.Context, mark *string) admin.OutboxRest
+	Rest(ctx context.Context, mark *string) Rest
 }
 
 // New returns an error because this build excludes the PostgreSQL client.

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/engine/tracking"
 )
 
@@ -188,9 +187,9 @@ func (r *relay) checkFinished(ctx context.Context, rows []*row) error {
 }
 
 // describe returns the status after a step that has succeeded, and survey.oldest.
-func (r *relay) describe(now time.Time) (stats admin.Outbox, oldest time.Time) {
-	stats = admin.Outbox{
-		Table: r.o.Table, Role: admin.OutboxStandby, Name: r.me, Holder: r.holder, MaxRows: r.o.MaxRows,
+func (r *relay) describe(now time.Time) (stats Status, oldest time.Time) {
+	stats = Status{
+		Table: r.o.Table, Role: RoleStandby, Name: r.me, Holder: r.holder, MaxRows: r.o.MaxRows,
 		EstimatedRows: r.estimatedRows(), UnseenRows: r.unseenRows,
 		ReadRows: r.read, FinishedRows: r.finished, Terms: r.terms,
 	}
@@ -206,7 +205,7 @@ func (r *relay) describe(now time.Time) (stats admin.Outbox, oldest time.Time) {
 		return stats, time.Time{}
 	}
 	r.surveyIfDue(now)
-	stats.Role = admin.OutboxRelaying
+	stats.Role = RoleRelaying
 	stats.OpenRows = r.survey.open
 	stats.HeldRows = r.survey.held
 	stats.DeadRows = r.survey.dead

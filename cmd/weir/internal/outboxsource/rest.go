@@ -7,25 +7,24 @@ import (
 	"errors"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/engine/tracking"
 )
 
 // answerTimeout is how long Rest waits for a relay that is busy.
 const answerTimeout = 2 * time.Second
 
-// question asks the relay's goroutine for an admin.OutboxRest.
+// question asks the relay's goroutine for an Rest.
 type question struct {
 	mark   *string
-	answer chan admin.OutboxRest // has room for the answer
+	answer chan Rest // has room for the answer
 }
 
 // Rest counts the rows up to a mark that are still in the table. If mark is nil, it sets one after the rows that are
 // committed now.
-func (s *Source) Rest(ctx context.Context, mark *string) admin.OutboxRest {
+func (s *Source) Rest(ctx context.Context, mark *string) Rest {
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
-	q := question{mark: mark, answer: make(chan admin.OutboxRest, 1)}
+	q := question{mark: mark, answer: make(chan Rest, 1)}
 	select {
 	case s.questions <- q:
 	case <-ctx.Done():
@@ -34,13 +33,13 @@ func (s *Source) Rest(ctx context.Context, mark *string) admin.OutboxRest {
 	case rest := <-q.answer:
 		return rest
 	case <-ctx.Done():
-		return admin.OutboxRest{Mark: mark, Problem: "the database has not answered yet"}
+		return Rest{Mark: mark, Problem: "the database has not answered yet"}
 	}
 }
 
 // answer implements Source.Rest. failure is that of the last step, or nil.
-func (r *relay) answer(ctx context.Context, mark *string, failure error) admin.OutboxRest {
-	rest := admin.OutboxRest{Mark: mark}
+func (r *relay) answer(ctx context.Context, mark *string, failure error) Rest {
+	rest := Rest{Mark: mark}
 	if failure == nil {
 		failure = r.countRest(ctx, &rest)
 	}
@@ -50,7 +49,7 @@ func (r *relay) answer(ctx context.Context, mark *string, failure error) admin.O
 	return rest
 }
 
-func (r *relay) countRest(ctx context.Context, rest *admin.OutboxRest) error {
+func (r *relay) countRest(ctx context.Context, rest *Rest) error {
 	// Row security that is new would make the table look empty.
 	c, err := r.readCatalog(ctx)
 	if err != nil {

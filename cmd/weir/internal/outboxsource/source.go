@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sinks"
@@ -43,8 +42,8 @@ type Source struct {
 	close     context.CancelFunc
 
 	mu     sync.Mutex
-	stats  admin.Outbox // guarded by mu
-	oldest time.Time    // see survey; guarded by mu
+	stats  Status    // guarded by mu
+	oldest time.Time // see survey; guarded by mu
 }
 
 // New validates the options and the files that they name. It does not connect, so weir starts while the database is
@@ -61,7 +60,7 @@ func New(o Options, host Host) (*Source, error) {
 	s.relay = newRelay(&o, host, host.Hostname+"/"+rand.Text()[:8], s.steps.Step)
 	s.closed, s.close = context.WithCancel(context.Background())
 	s.stats, _ = s.relay.describe(time.Now())
-	s.stats.Role = admin.OutboxStarting
+	s.stats.Role = RoleStarting
 	return s, nil
 }
 
@@ -72,7 +71,7 @@ func (s *Source) Close() error {
 }
 
 // Stats returns the present state. It does no I/O.
-func (s *Source) Stats() admin.Outbox {
+func (s *Source) Stats() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	stats := s.stats
@@ -184,7 +183,7 @@ func (s *Source) publish(failure error) {
 	stats.Errors = before.Errors
 	if failure != nil {
 		stats.Errors++
-		stats.Role = admin.OutboxFailing
+		stats.Role = RoleFailing
 		stats.Holder = ""
 		stats.Problem, stats.Remedy = explain(failure)
 	}
@@ -198,7 +197,7 @@ func (s *Source) publish(failure error) {
 	case stats.Role == before.Role && stats.Problem == before.Problem:
 	case failure != nil:
 		log.Warn("cannot relay the outbox; retrying", append(attrs, "error", stats.Problem)...)
-	case stats.Role == admin.OutboxRelaying:
+	case stats.Role == RoleRelaying:
 		log.Info("relaying the outbox", attrs...)
 	default:
 		log.Info("standing by while another weir relays the outbox", append(attrs, "holder", stats.Holder)...)

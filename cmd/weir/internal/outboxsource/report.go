@@ -1,19 +1,19 @@
-package admin
+package outboxsource
 
-// The values of Outbox.Role.
+// The values of Status.Role.
 const (
-	// OutboxStarting lasts until the first attempt to reach the database has ended.
-	OutboxStarting = "starting"
-	// OutboxRelaying means that this weir holds the lease, and reads rows.
-	OutboxRelaying = "relaying"
-	// OutboxStandby means that another weir holds the lease.
-	OutboxStandby = "standby"
-	// OutboxFailing means that this weir reads no rows, for the reason in Problem.
-	OutboxFailing = "failing"
+	// RoleStarting lasts until the first attempt to reach the database has ended.
+	RoleStarting = "starting"
+	// RoleRelaying means that this weir holds the lease, and reads rows.
+	RoleRelaying = "relaying"
+	// RoleStandby means that another weir holds the lease.
+	RoleStandby = "standby"
+	// RoleFailing means that this weir reads no rows, for the reason in Problem.
+	RoleFailing = "failing"
 )
 
-// Outbox describes a source that relays an outbox table (docs/reference/outbox.md).
-type Outbox struct {
+// Status describes a source that relays an outbox table (docs/reference/outbox.md).
+type Status struct {
 	// Table is the name in the configuration.
 	Table string `json:"table"`
 	Role  string `json:"role"`
@@ -69,13 +69,13 @@ type Outbox struct {
 	Errors  uint64 `json:"errors"`
 }
 
-// OutboxRest counts the rows of one outbox that were committed before a mark, and are still in the table.
-type OutboxRest struct {
+// Rest counts the rows of one outbox that were committed before a mark, and are still in the table.
+type Rest struct {
 	// Mark is to be sent with the next request. It is nil if none could be set yet.
 	Mark *string `json:"mark,omitempty"`
 	// Problem says why the rows could not be counted.
 	Problem string `json:"problem,omitempty"`
-	// Waiting is a lower bound. Held and Dead are as in Outbox.
+	// Waiting is a lower bound. Held and Dead are as in Status.
 	Waiting int64 `json:"waiting"`
 	Held    int64 `json:"held"`
 	Dead    int64 `json:"dead"`

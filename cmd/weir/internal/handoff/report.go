@@ -1,10 +1,10 @@
-package admin
+package handoff
 
 import "time"
 
-// Handoff is the state of the hand-off to a bucket. Counts of records are summed over the sinks, so a record that two
+// Status is the state of the hand-off to a bucket. Counts of records are summed over the sinks, so a record that two
 // sinks lack counts twice. What it says of other backlogs is as of ListedAt.
-type Handoff struct {
+type Status struct {
 	// Target is the bucket and the prefix, without secrets.
 	Target          string  `json:"target"`
 	IntervalSeconds float64 `json:"interval_seconds"` // handoff.interval
@@ -43,8 +43,8 @@ type Handoff struct {
 	UnclaimedAgeSeconds float64 `json:"unclaimed_age_seconds"`
 	// BacklogsWithoutSink counts those of UnclaimedBacklogs that are for a sink whose name and type this weir lacks.
 	BacklogsWithoutSink int `json:"backlogs_without_sink"`
-	// Backlogs describes up to MaxHandoffBacklogs of OtherBacklogs. Those that no weir holds come first.
-	Backlogs []HandoffBacklog `json:"backlogs,omitempty"`
+	// Backlogs describes up to MaxListedBacklogs of OtherBacklogs. Those that no weir holds come first.
+	Backlogs []BacklogStatus `json:"backlogs,omitempty"`
 	// AdoptionWaits says why this weir leaves an unclaimed backlog of its sinks alone for now. It is empty, or one of
 	// AdoptionWaitsForSink and AdoptionWaitsForRoom.
 	AdoptionWaits string `json:"adoption_waits,omitempty"`
@@ -69,33 +69,33 @@ type Handoff struct {
 
 	// Requests counts the requests to the bucket since startup, and FailedRequests those that failed. A missing object
 	// and a lost race for a lease are not failures.
-	Requests       HandoffRequests `json:"requests"`
-	FailedRequests uint64          `json:"failed_requests"`
+	Requests       Requests `json:"requests"`
+	FailedRequests uint64   `json:"failed_requests"`
 }
 
 // HeldBacklogs counts those of OtherBacklogs for which another weir has a valid lease.
-func (h *Handoff) HeldBacklogs() int {
+func (h *Status) HeldBacklogs() int {
 	return h.OtherBacklogs - h.AdoptedBacklogs - h.UnclaimedBacklogs
 }
 
-// MaxHandoffBacklogs limits the length of Handoff.Backlogs.
-const MaxHandoffBacklogs = 100
+// MaxListedBacklogs limits the length of Status.Backlogs.
+const MaxListedBacklogs = 100
 
-// The values of Handoff.AdoptionWaits.
+// The values of Status.AdoptionWaits.
 const (
 	AdoptionWaitsForSink = "sink" // the sink is paused, or records wait for it and it finishes none
 	AdoptionWaitsForRoom = "room" // the sink's dead-letter queue is half full, or the WAL refuses records
 )
 
-// The values of Handoff.LastRefusalNeeds.
+// The values of Status.LastRefusalNeeds.
 const (
 	RefusalNeedsKey     = "key"
 	RefusalNeedsUpgrade = "upgrade"
 	RefusalNeedsAccess  = "access"
 )
 
-// HandoffBacklog is a backlog in the bucket that another weir has written.
-type HandoffBacklog struct {
+// BacklogStatus is a backlog in the bucket that another weir has written.
+type BacklogStatus struct {
 	// Name is its folder under the prefix. Sink and SinkType say which sink may deliver it.
 	Name     string `json:"name"`
 	Sink     string `json:"sink"`
@@ -106,7 +106,7 @@ type HandoffBacklog struct {
 	UnclaimedSeconds float64 `json:"unclaimed_seconds,omitempty"`
 }
 
-// The values of HandoffBacklog.State. The last three count as unclaimed.
+// The values of BacklogStatus.State. The last three count as unclaimed.
 const (
 	BacklogHeld      = "held"      // another weir has its lease
 	BacklogAdopted   = "adopted"   // this weir delivers it
@@ -115,8 +115,8 @@ const (
 	BacklogNoSink    = "no_sink"   // this weir has no sink of its name and type
 )
 
-// HandoffRequests counts requests to the bucket by their kind. Each page of a listing is one request.
-type HandoffRequests struct {
+// Requests counts requests to the bucket by their kind. Each page of a listing is one request.
+type Requests struct {
 	Put    uint64 `json:"put"`
 	Get    uint64 `json:"get"`
 	Delete uint64 `json:"delete"`
