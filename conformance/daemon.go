@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/system/tlsdial"
+	"github.com/weir-agent/weir/ingest/tlsdial"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestNumberedConversation(t *testing.T) { converse(t, "numbered") }

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // roleVar makes the test binary act as a codec.

@@ -3,8 +3,8 @@ package drain
 import (
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/histogram"
 	"github.com/weir-agent/weir/internal/delivery/order"
-	"github.com/weir-agent/weir/internal/histogram"
 )
 
 // delayMeter measures a Delay. It is not safe for concurrent use.

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestADiscardSucceedsOnlyIfItIsDurable(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // bubble runs f in simulated time with a new fixture, which f must close.

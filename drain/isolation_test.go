@@ -13,9 +13,9 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // receiver simulates an endpoint with a fixed latency. It handles one request per record if single

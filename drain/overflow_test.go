@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestRejectedRecordsThatDoNotFitIntoTheStoreStayInTheLog(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 // diskTrouble is what is wrong with the disks of a sim. It outlasts restarts. The zero value is nothing.

@@ -15,9 +15,9 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // keptMixedSeeds are mixed histories that have found a fault, or that reach a rare case.

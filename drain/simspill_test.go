@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 // startSpilled returns a sim in which key 1 has spilled most of an import, and the size of the import.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 var watchFor = flag.Duration("watch-stalls", 10*time.Minute, "how long after each start a simulation looks for stalls")

@@ -17,9 +17,9 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 	"github.com/weir-agent/weir/internal/test/seedtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // holdSyncs makes every sync of the active segment wait until the gate is released.

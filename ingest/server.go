@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/histogram"
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/histogram"
+	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/system/listeners"
 	"github.com/weir-agent/weir/internal/system/unixsocket"
 )

@@ -31,7 +31,7 @@ combined-shrink: ## remove steps and settings from the failing history of SEED, 
 	$(COMBINED) -run '^TestShrink$$' -args -shrink -seed $(or $(SEED),1) -plan '$(abspath $(PLAN))' $(ARGS)
 
 engine: ## simulate the whole engine in HISTORIES generated histories (default 10000), from SEED
-	@log=$$(mktemp); $(GO) test -count=1 -timeout 0 -v ./internal/engine -run '^TestEngineHistories$$' \
+	@log=$$(mktemp); $(GO) test -count=1 -timeout 0 -v ./engine -run '^TestEngineHistories$$' \
 		-args -seeds $(or $(HISTORIES),10000) -seed $(or $(SEED),1) $(ARGS) >$$log 2>&1; status=$$?; \
 		grep -v '^=== \|^ *--- PASS' $$log; rm -f $$log; exit $$status
 

@@ -7,8 +7,8 @@ NO_CLUSTER_TAGS := $(TEST_TAGS:cluster,%=%)
 # These tests run daemons in parallel, so the heavier targets take one package at a time, with -p 1.
 WEIR_E2E := ./cmd/weir/e2e/...
 WEIDA_E2E := ./cmd/weida/e2e/...
-RECEIVERS := ./sinks/httpsink/receivertest
-SENDERS := ./sources/httpsource/sendertest
+RECEIVERS := ./internal/test/receivertest
+SENDERS := ./internal/test/sendertest
 # The race detector is ten times slower, so it runs where goroutines share state.
 RACY := ./wab ./spool ./ingest ./drain/... ./sources/... ./sinks/filesink ./sinks/httpsink ./sinks/weidasink ./weida/... \
 	./wab/internal/faults ./sinks/internal/flow ./clients/go ./internal/... ./cmd/internal/... ./cmd/weir/internal/...

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestOnlyALackOfSpaceIsErrFull(t *testing.T) {

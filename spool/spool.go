@@ -26,9 +26,9 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/delivery/deliverylog"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-agent/weir/internal/test/sweeptest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // SIGKILL keeps the page cache, so only a power cut shows whether a push was synced.

@@ -8,11 +8,11 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/storage/chain"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // runAttested opens a log with Attest, writes and seals n segments, and closes it. If deliver is

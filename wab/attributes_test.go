@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/lyingfs"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // A refused record is resent, and a refusal may have stored it. So wrong attributes must cause no refusal.

@@ -7,8 +7,8 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // setWall shifts t's wall reading by whole seconds and leaves its monotonic reading unchanged, as

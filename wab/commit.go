@@ -8,10 +8,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // spareBuffers is the number of group buffers kept for reuse.

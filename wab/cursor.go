@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
-	"github.com/weir-agent/weir/wab/quarantine"
-	"github.com/weir-agent/weir/wab/recovery"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/quarantine"
+	"github.com/weir-agent/weir/internal/storage/recovery"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // cursorStore tracks how far a shard is confirmed, and persists it. Its fields are guarded by mu,

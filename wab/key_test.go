@@ -7,11 +7,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/quarantine"
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/quarantine"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // A missing key costs one wait and one report for each segment. Once it is back, every skipped record

@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 const limitTestRecord = 8 << 10

@@ -2,7 +2,7 @@ package wab
 
 import (
 	"github.com/weir-agent/weir/internal/storage/readback"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -8,13 +8,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/userdir"
-	"github.com/weir-agent/weir/wab/folder"
 	"github.com/weir-agent/weir/wab/internal/faults"
+	"github.com/weir-agent/weir/wab/internal/folder"
 	"github.com/weir-agent/weir/wab/internal/progress"
-	"github.com/weir-agent/weir/wab/quarantine"
-	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

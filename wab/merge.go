@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/internal/storage/readback"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/internal/foreign"
-	"github.com/weir-agent/weir/wab/quarantine"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

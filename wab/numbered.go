@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // unsettled is the progress of a shard's writers that is not on stable storage yet. It is part of

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/event"
 	"github.com/weir-agent/weir/internal/base/turn"
-	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/wab/folder"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/wab/internal/folder"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -18,10 +18,10 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/weir-agent/weir/internal/storage/chain"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/chain"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // tally accumulates statistics across random programs.

@@ -3,7 +3,7 @@ package wab
 import (
 	"context"
 
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -6,9 +6,9 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // For any groups, limits and end position, Next returns every record once, in order and unchanged,

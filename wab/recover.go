@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/internal/storage/lineage"
+	"github.com/weir-agent/weir/internal/storage/recovery"
 	"github.com/weir-agent/weir/internal/storage/retained"
-	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/internal/foreign"
-	"github.com/weir-agent/weir/wab/recovery"
-	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

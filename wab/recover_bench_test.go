@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // openDirEnv makes the test binary open the named directory, print the time and memory that took,

@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/retained"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // Seal closes only the active segment. Its records stay readable in order, and appends continue.

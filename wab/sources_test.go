@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // Records of one byte fill several segments to the brim, so a size that is counted short shows.

@@ -10,13 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/test/sweeptest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // session returns a step that opens a log, uses it and closes it. Its error includes the faults that the

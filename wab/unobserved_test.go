@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/logtest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestALossIsLoggedWithoutAnObserver(t *testing.T) {

@@ -13,8 +13,8 @@ package wab
 import (
 	"errors"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // Errors from appends. All except ErrClosed and ErrRecordSize may be temporary.

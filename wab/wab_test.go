@@ -8,9 +8,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func openTest(t *testing.T, fsys vfs.FS, opts Options) *Log {

@@ -1,6 +1,6 @@
 package wab
 
-import "github.com/weir-agent/weir/internal/stages"
+import "github.com/weir-agent/weir/internal/base/stages"
 
 // Work shows whether the shard's commits and its housekeeping advance. weir's own monitoring calls it.
 func (s *Shard) Work() (commit, housekeeping stages.Work) {

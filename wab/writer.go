@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/internal/progress"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // Errors from AppendNumbered.

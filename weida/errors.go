@@ -1,9 +1,9 @@
 package weida
 
 import (
-	"github.com/weir-agent/weir/weida/identity"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/report"
+	"github.com/weir-agent/weir/weida/internal/identity"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/report"
 )
 
 // Operation outcomes, documented individually in package message. Every error from this package

@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
+	"github.com/weir-agent/weir/internal/test/transporttest"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/quictransport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
-	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
 // This file tests the outcome of each call for each kind of failure: docs/weida/library.md, "Losing a

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/internal/message"
 	"github.com/weir-agent/weir/weida/wire"
 )
 

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/transport/quictransport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // Paths served by a host.

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // pair is a client with a requester and a pusher, connected to a server.

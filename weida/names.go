@@ -1,11 +1,11 @@
 package weida
 
 import (
-	"github.com/weir-agent/weir/weida/identity"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/redial"
-	"github.com/weir-agent/weir/weida/report"
-	"github.com/weir-agent/weir/weida/sendqueue"
+	"github.com/weir-agent/weir/weida/internal/identity"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/redial"
+	"github.com/weir-agent/weir/weida/internal/report"
+	"github.com/weir-agent/weir/weida/internal/sendqueue"
 	"github.com/weir-agent/weir/weida/session"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // detectionTime is the time allowed to notice that a peer has died or restarted.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/weida/transport/simnet"
+	"github.com/weir-agent/weir/internal/test/simnet"
 )
 
 // outage is a pusher whose only server is down until restart is called.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/internal/base/event"
+	"github.com/weir-agent/weir/weida/internal/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/internal/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/wire"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/redial"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/redial"
 	"github.com/weir-agent/weir/weida/transport"
 )
 

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/transport/localtransport"
+	"github.com/weir-agent/weir/weida/internal/localtransport"
+	"github.com/weir-agent/weir/weida/internal/message"
 )
 
 // LocalPrincipals lists who may connect to a Unix socket. Nobody else may, not even the socket's owner or root.

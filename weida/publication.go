@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/sendqueue"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/sendqueue"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/wire"
 )

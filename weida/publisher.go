@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/sendqueue"
+	"github.com/weir-agent/weir/internal/base/event"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/sendqueue"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/wire"
 )

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/sendqueue"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/sendqueue"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/wire"
 )

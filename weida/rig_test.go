@@ -14,9 +14,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testaddr"
-	"github.com/weir-agent/weir/weida/transport/simnet"
-	"github.com/weir-agent/weir/weida/transport/transporttest"
+	"github.com/weir-agent/weir/internal/test/transporttest"
 )
 
 func TestMain(m *testing.M) {

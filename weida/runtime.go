@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/system/freebind"
-	"github.com/weir-agent/weir/weida/identity"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/redial"
+	"github.com/weir-agent/weir/weida/internal/identity"
+	"github.com/weir-agent/weir/weida/internal/localtransport"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/redial"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/localtransport"
 	"github.com/weir-agent/weir/weida/transport/quictransport"
 )
 

@@ -13,12 +13,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/sendqueue"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/sendqueue"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 	"github.com/weir-agent/weir/weida/wire"
 )
 

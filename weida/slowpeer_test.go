@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // laggingSocket is that of an overloaded server, which is late with what it sends.

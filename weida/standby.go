@@ -3,7 +3,7 @@ package weida
 import (
 	"context"
 
-	"github.com/weir-agent/weir/internal/messaging/linkgroup"
+	"github.com/weir-agent/weir/weida/linkgroup"
 	"github.com/weir-agent/weir/weida/transport"
 )
 

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/redial"
+	"github.com/weir-agent/weir/internal/base/event"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/redial"
 	"github.com/weir-agent/weir/weida/session"
 )
 

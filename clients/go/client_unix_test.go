@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestClientAgainstTheServer(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/ingest/tlsdial"
 	"github.com/weir-agent/weir/internal/system/socketpath"
-	"github.com/weir-agent/weir/internal/system/tlsdial"
 )
 
 // replyBufferBytes fits many replies, and always at least one.

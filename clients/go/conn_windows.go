@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/windows"
 
-	"github.com/weir-agent/weir/internal/system/tlsdial"
+	"github.com/weir-agent/weir/ingest/tlsdial"
 )
 
 const errRefused = windows.WSAECONNREFUSED

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 // lossy relays to d, and cuts each connection after a random number of bytes in either direction.

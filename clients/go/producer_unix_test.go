@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 func TestProducerDeliversAll(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/ingest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // daemon is the real server over a real log on an in-memory disk.

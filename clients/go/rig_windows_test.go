@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/internal/system/tlsdial"
+	"github.com/weir-agent/weir/ingest/tlsdial"
 	"github.com/weir-agent/weir/internal/test/certtest"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/test/lyingfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 // The marks of delivered letters are at the end of a file, where a size that is too small would hide them.

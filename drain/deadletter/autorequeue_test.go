@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/delivery/autorequeue"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 func TestAnAutomaticRequeueIsKnownUntilAnOperatorRequeuesTheLetter(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestParseLetterRefuses(t *testing.T) {

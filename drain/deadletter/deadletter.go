@@ -31,11 +31,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/base/event"
 	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/internal/delivery/threshold"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // pageBytes limits what InLogOrder reads at a time.

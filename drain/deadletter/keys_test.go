@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/delivery/threshold"
-	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 func keyed(t *testing.T, keys ...byte) Options {

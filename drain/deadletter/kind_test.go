@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/delivery/threshold"
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func lettersAs(kind Kind, letters []Letter) []Letter {

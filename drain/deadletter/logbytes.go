@@ -2,7 +2,7 @@ package deadletter
 
 import (
 	"github.com/weir-agent/weir/internal/delivery/autorequeue"
-	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/internal/storage/segment"
 )
 
 // A limit on a backlog is in bytes of the write-ahead log, and must not be reached sooner because records have moved

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 // Another program takes every byte as soon as a call has returned.

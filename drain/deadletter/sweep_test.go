@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/test/sweeptest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestCleaningUpReportsEveryFailure(t *testing.T) {

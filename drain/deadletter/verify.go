@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/storage/readback"
-	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 var writeGolden = flag.String("write-golden", "", "directory to write a new golden directory to")

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // beginWrite acquires writeLock.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/clickhousetest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
 	"github.com/weir-agent/weir/sinks/internal/recoverytest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
+	"github.com/weir-agent/weir/internal/test/clickhousetest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-agent/weir/internal/test/lyingfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 func TestWrongAttributesMultiplyNoLine(t *testing.T) {

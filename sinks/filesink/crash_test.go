@@ -6,9 +6,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/sinktest"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // lineOf returns the ith test line, which spans several sectors.

@@ -5,7 +5,7 @@ package kafkasink
 import (
 	"testing"
 
-	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
+	"github.com/weir-agent/weir/internal/test/kafkatest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

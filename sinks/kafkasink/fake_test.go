@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/weir-agent/weir/internal/test/kafkatest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/kafkatest"
 	"github.com/weir-agent/weir/sinks/internal/auth"
-	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

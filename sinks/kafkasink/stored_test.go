@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/kafkatest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/mysqltest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -5,8 +5,8 @@ package mysqlsink
 import (
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/mysqltest"
 	"github.com/weir-agent/weir/sinks/internal/recoverytest"
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

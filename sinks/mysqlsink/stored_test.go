@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/weir-agent/weir/internal/test/mysqltest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
+	"github.com/weir-agent/weir/internal/test/mysqltest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -6,9 +6,9 @@ import (
 	"database/sql"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/mysqltest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink/sqltest"
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/sinks/natssink/natstest"
+	"github.com/weir-agent/weir/internal/test/natstest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
 
+	"github.com/weir-agent/weir/internal/test/natstest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/natssink/natstest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

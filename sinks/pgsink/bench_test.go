@@ -5,8 +5,8 @@ package pgsink
 import (
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink/sqltest"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

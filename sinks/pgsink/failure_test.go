@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/hangtest"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

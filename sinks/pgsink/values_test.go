@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink/sqltest"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

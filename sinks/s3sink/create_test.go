@@ -14,9 +14,9 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"github.com/weir-agent/weir/internal/test/s3test"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/recoverytest"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

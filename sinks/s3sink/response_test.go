@@ -20,8 +20,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/weir-agent/weir/internal/system/s3client"
+	"github.com/weir-agent/weir/internal/test/s3test"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 	"github.com/weir-agent/weir/sinks/sinktest"
 	"github.com/weir-agent/weir/wab/record"
 )

@@ -5,9 +5,9 @@ package s3sink
 import (
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/s3test"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/internal/auth"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

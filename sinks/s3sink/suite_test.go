@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
+	"github.com/weir-agent/weir/internal/test/s3test"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/messaging/steer"
+	"github.com/weir-agent/weir/weida/steer"
 )
 
 // standbyReportEvery limits the reports to a receiver that has not got the latest batch.

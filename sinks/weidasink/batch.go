@@ -9,11 +9,11 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/steer"
 )
 
 // errNoBatches means that the peer takes only single messages, or no ordered batches.

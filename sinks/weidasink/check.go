@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/steer"
 )
 
 // recheckAfter is how long after its rest a full or slow receiver is checked. A batch tests it better, but ordered

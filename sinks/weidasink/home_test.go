@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/weida/transport/simnet"
+	"github.com/weir-agent/weir/internal/test/simnet"
 )
 
 func urlsOf(hubs []*hub) (urls []string) {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/steer"
 )
 
 const (

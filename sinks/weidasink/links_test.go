@@ -18,15 +18,15 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 	"github.com/weir-agent/weir/weida"
 	queues "github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/broker/wabstore"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 var (

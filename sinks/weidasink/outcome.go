@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/steer"
 )
 
 // eitherKind is what errors call a receiver, until it has said that it is a hub.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/messaging/steer"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/steer"
 )
 
 // state is what the sink knows of a receiver from its answers:

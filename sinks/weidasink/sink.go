@@ -28,10 +28,10 @@ import (
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/deadlink"
 	"github.com/weir-agent/weir/weida/web"
 )
 

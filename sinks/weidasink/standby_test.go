@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks/sinktest"
 	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 	"github.com/weir-agent/weir/weida/web"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // inProcess is a Source and its log, stepped by the history in virtual time.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/sourcetest"
 	"github.com/weir-agent/weir/sources"
-	"github.com/weir-agent/weir/sources/sourcetest"
 )
 
 // writer adds lines to a file and waits until they are stored.

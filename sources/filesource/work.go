@@ -3,7 +3,7 @@ package filesource
 import (
 	"sync"
 
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 // work counts the rounds of Run and the calls to the file system in them, any of which can hang on a network mount.

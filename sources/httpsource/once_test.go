@@ -14,9 +14,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 type keyed struct{ key, path, body, header string }

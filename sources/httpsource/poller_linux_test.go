@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/internal/test/seedtest"
+	"github.com/weir-agent/weir/internal/test/sourcetest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sources"
-	"github.com/weir-agent/weir/sources/sourcetest"
 )
 
 func overTCP() siteOptions {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func TestARetryCounterDoesNotMakeARequestANewOne(t *testing.T) {

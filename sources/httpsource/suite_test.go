@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/test/sourcetest"
 	"github.com/weir-agent/weir/sources"
-	"github.com/weir-agent/weir/sources/sourcetest"
 )
 
 // dial returns a client for s and the URL to send to.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/sources/internal/pending"
 )

@@ -5,8 +5,8 @@ package vfs_test
 import (
 	"testing"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func openDir(t *testing.T, dir string) *vfs.Dir {

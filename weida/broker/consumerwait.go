@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 // consumerWait finds out, at each look of the watch, whether the queue waits for its consumers. It does so in three

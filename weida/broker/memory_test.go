@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // withLinkMemory runs f on a broker whose links share 3 MiB, of which messages may take 2.

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 func withDeadLetters(attempts uint64) broker.Options {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 // A queue has these stages (docs/weida/broker.md, "Stalls"). A stages.Watch finds those that stand still.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/weida/broker"
-	"github.com/weir-agent/weir/weida/cluster/compaction"
+	"github.com/weir-agent/weir/weida/cluster/internal/compaction"
 	"github.com/weir-agent/weir/weida/internal/backlog"
 )
 

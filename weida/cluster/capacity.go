@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/messaging/replication"
-	"github.com/weir-agent/weir/weida/cluster/compaction"
+	"github.com/weir-agent/weir/weida/cluster/internal/compaction"
+	"github.com/weir-agent/weir/weida/replication"
 )
 
 // nodesOf returns the state of each node, with the space that the given queues reserve on it. A queue whose log

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/messaging/replication"
+	"github.com/weir-agent/weir/weida/replication"
 )
 
 func TestSizesMustFitTheNodesThatStoreThem(t *testing.T) {

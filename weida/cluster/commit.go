@@ -9,7 +9,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/weida/cluster/engine"
+	"github.com/weir-agent/weir/weida/cluster/internal/engine"
 )
 
 // errUnavailable means that the cluster gave no usable answer. A change may still have been committed.

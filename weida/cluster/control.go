@@ -11,8 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/weida/cluster/compaction"
-	"github.com/weir-agent/weir/weida/cluster/engine"
+	"github.com/weir-agent/weir/weida/cluster/internal/compaction"
+	"github.com/weir-agent/weir/weida/cluster/internal/engine"
 )
 
 // errLongLog is temporary: the log shrinks as messages are settled.

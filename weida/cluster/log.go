@@ -13,8 +13,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/weida/broker"
-	"github.com/weir-agent/weir/weida/cluster/compaction"
-	"github.com/weir-agent/weir/weida/cluster/engine"
+	"github.com/weir-agent/weir/weida/cluster/internal/compaction"
+	"github.com/weir-agent/weir/weida/cluster/internal/engine"
 	"github.com/weir-agent/weir/weida/internal/backlog"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/weida/broker"
-	"github.com/weir-agent/weir/weida/cluster/engine"
+	"github.com/weir-agent/weir/weida/cluster/internal/engine"
 )
 
 // ownership is a queue that this node serves, or is about to serve.

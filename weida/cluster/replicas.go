@@ -11,8 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/internal/messaging/replication"
-	"github.com/weir-agent/weir/weida/cluster/engine"
+	"github.com/weir-agent/weir/weida/cluster/internal/engine"
+	"github.com/weir-agent/weir/weida/replication"
 )
 
 // maxLag is how long a replica may take to reach its leader's position, and still count as current.

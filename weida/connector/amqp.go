@@ -11,7 +11,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-agent/weir/internal/messaging/foreign"
+	"github.com/weir-agent/weir/weida/internal/foreign"
 )
 
 type amqpRemote struct {

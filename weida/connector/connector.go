@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"github.com/weir-agent/weir/internal/messaging/foreign"
+	"github.com/weir-agent/weir/weida/internal/foreign"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-agent/weir/internal/messaging/foreign"
+	"github.com/weir-agent/weir/weida/internal/foreign"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-agent/weir/internal/messaging/foreign"
+	"github.com/weir-agent/weir/weida/internal/foreign"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/internal/messaging/foreign"
+	"github.com/weir-agent/weir/internal/test/natstest"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/sinks/natssink/natstest"
+	"github.com/weir-agent/weir/weida/internal/foreign"
 )
 
 // faultyLookup replaces the request that Send makes after the server has reported a duplicate.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/deadlink"
 )
 
 const (

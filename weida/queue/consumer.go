@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weir-agent/weir/internal/messaging/linkgroup"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/linkgroup"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
-	"github.com/weir-agent/weir/internal/messaging/linkgroup"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/deadlink"
+	"github.com/weir-agent/weir/weida/linkgroup"
 	"github.com/weir-agent/weir/weida/queue"
 )
 

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/queue"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 func TestAMessageArrivesWholeAndOnce(t *testing.T) {

@@ -10,10 +10,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/queue"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // quiet is simulated time in which all reconnects and deliveries finish.

@@ -3,7 +3,7 @@ package session
 import (
 	"slices"
 
-	"github.com/weir-agent/weir/internal/messaging/linkgroup"
+	"github.com/weir-agent/weir/weida/linkgroup"
 )
 
 // PeerHas reports whether the peer has listed a code in its Options.Capabilities. Negotiation must be complete.

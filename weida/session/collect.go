@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/weir-agent/weir/weida/internal/bufpool"
-	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/internal/message"
 )
 
 // The parts that Collect reads into grow with what has arrived, between these sizes. The sender's content_len must not

@@ -14,12 +14,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/order"
-	"github.com/weir-agent/weir/weida/report"
-	"github.com/weir-agent/weir/weida/sendqueue"
+	"github.com/weir-agent/weir/internal/base/event"
+	"github.com/weir-agent/weir/weida/deadlink"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/order"
+	"github.com/weir-agent/weir/weida/internal/report"
+	"github.com/weir-agent/weir/weida/internal/sendqueue"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )

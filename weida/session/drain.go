@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/weir-agent/weir/weida/sendqueue"
+	"github.com/weir-agent/weir/weida/internal/sendqueue"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/event"
-	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/internal/base/event"
+	"github.com/weir-agent/weir/weida/internal/message"
 )
 
 // Host holds the state shared by a runtime's links: options and tracked goroutines.

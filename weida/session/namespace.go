@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weir-agent/weir/weida/identity"
-	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/internal/identity"
+	"github.com/weir-agent/weir/weida/internal/message"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )

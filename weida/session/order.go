@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/order"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/order"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-agent/weir/weida/internal/bufpool"
-	"github.com/weir-agent/weir/weida/message"
-	"github.com/weir-agent/weir/weida/order"
-	"github.com/weir-agent/weir/weida/report"
+	"github.com/weir-agent/weir/weida/internal/message"
+	"github.com/weir-agent/weir/weida/internal/order"
+	"github.com/weir-agent/weir/weida/internal/report"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/wire"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/base/event"
 )
 
 // Parking holds the receipts of one link that their owners no longer wait for, so that a drain can

@@ -19,7 +19,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/system/tcplisten"
 	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/message"
+	"github.com/weir-agent/weir/weida/internal/message"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 	"github.com/weir-agent/weir/weida/web/internal/mux"

@@ -12,10 +12,10 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/weir-agent/weir/internal/test/testaddr"
+	"github.com/weir-agent/weir/internal/test/transporttest"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/transporttest"
 	"github.com/weir-agent/weir/weida/web/internal/mux"
 )
 

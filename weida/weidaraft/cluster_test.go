@@ -14,8 +14,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // ledger is a state machine that keeps its commands in order.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/base/event"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/transport"
 )

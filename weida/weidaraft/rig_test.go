@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 func must(t testing.TB, err error) {

@@ -43,9 +43,9 @@ tests_with() { # PATTERN FILE...
 export GOOS=windows GOARCH=amd64 CGO_ENABLED=0 WEIDA_BINARY=$PWD/bin/weida.exe
 go build -ldflags=-w -o "$WEIDA_BINARY" ./cmd/weida
 test=(go test -vet=off -exec wine -count=1 -timeout 5m)
-"${test[@]}" ./weida/transport/localtransport
-tests=$(tests_with . weida/identity/*_windows_test.go)
-"${test[@]}" -run "^($tests)\$" ./weida/identity
+"${test[@]}" ./weida/internal/localtransport
+tests=$(tests_with . weida/internal/identity/*_windows_test.go)
+"${test[@]}" -run "^($tests)\$" ./weida/internal/identity
 # These tests use the inter-process carrier.
 tests=$(tests_with 'overEach[(]t|= overSystem$' weida/*_test.go)
 "${test[@]}" -run "^($tests)\$/^weida.pipe\$" ./weida

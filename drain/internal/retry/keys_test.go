@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // The store does not change when the log lets go of its copy.

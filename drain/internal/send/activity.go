@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 // A loop whose timer keeps time with the stall watch is awake at every look. So it still counts as asleep for shortStep

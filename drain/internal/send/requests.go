@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/route"
-	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/base/histogram"
 )
 
 // RequestTotals has the fields of drain.RequestStats with the same names.

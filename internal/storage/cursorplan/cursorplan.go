@@ -3,9 +3,9 @@
 package cursorplan
 
 import (
-	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 )
 
 // Shard is what is stored of a shard's delivery.

@@ -7,7 +7,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 func sealed(number, run uint64) Segment {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"path"
 
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/storage/retained"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 const segmentBytes = 100

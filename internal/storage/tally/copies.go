@@ -3,8 +3,8 @@ package tally
 import (
 	"slices"
 
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 )
 
 // maxCopies keeps the tally small. A backfill that is forgotten begins again, which can only repeat records.

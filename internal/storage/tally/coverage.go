@@ -3,8 +3,8 @@ package tally
 import (
 	"slices"
 
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 )
 
 // A sink that gains a source has not had that source's older records, so a change of sources moves Tally.From. It

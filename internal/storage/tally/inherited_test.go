@@ -3,8 +3,8 @@ package tally
 import (
 	"testing"
 
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 )
 
 func TestAnInheritedRecordIsForgottenOnceItMayHaveLeftUndelivered(t *testing.T) {

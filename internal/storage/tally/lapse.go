@@ -4,9 +4,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 )
 
 // A sink that loses a source can get it back at a later start. Other sinks may then have letters of records that it

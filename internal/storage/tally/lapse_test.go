@@ -6,10 +6,10 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 func randomRanges(random *rand.Rand, count int) Ranges {

@@ -3,8 +3,8 @@ package tally
 import (
 	"encoding/binary"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the

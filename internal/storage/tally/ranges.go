@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // Ranges is a set of positions. Its ranges are ascending and do not overlap.

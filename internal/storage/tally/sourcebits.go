@@ -3,7 +3,7 @@ package tally
 import (
 	"math"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -6,8 +6,8 @@ package tally
 import (
 	"slices"
 
-	"github.com/weir-agent/weir/wab/cursorfile"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // Kind is something that a tally counts or remembers. The values are stored.

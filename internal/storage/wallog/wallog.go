@@ -5,7 +5,7 @@ package wallog
 import (
 	"log/slog"
 
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // Torn reports whether d looks like a write that a crash cut short: nothing shows that its bytes were

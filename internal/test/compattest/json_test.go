@@ -23,7 +23,7 @@ var documents = map[string]string{
 	"weir requeue response":    "cmd/weir/internal/admin.LetterResult",
 	"weir deadletter":          "drain/deadletter.exported",
 	"weir push --tracked":      "cmd/weir/internal/cli.pushTracked",
-	"weir quarantine":          "wab/quarantine.Report",
+	"weir quarantine":          "internal/storage/quarantine.Report",
 	"weir quarantine salvage":  "cmd/weir/internal/cli.newQuarantineSalvage",
 	"weir receive /stats":      "cmd/weir/internal/receive.Stats",
 	"weir segment":             "cmd/weir/internal/cli.segmentRow",

@@ -20,7 +20,7 @@ import (
 
 const (
 	lettersPackage = "drain/deadletter"
-	accountPackage = "internal/engine/account"
+	accountPackage = "engine/account"
 )
 
 // owner says who may use some names, besides the package that declares them.
@@ -55,8 +55,8 @@ var owners = []owner{
 		allowed: []string{
 			accountPackage,
 			// These write to a store.
-			"cmd/weir/internal/cli/deadletter.go", "internal/engine/queue.go",
-			"internal/engine/dropped/dropped.go", "cmd/weir/internal/replay/deliver.go",
+			"cmd/weir/internal/cli/deadletter.go", "engine/queue.go",
+			"engine/dropped/dropped.go", "cmd/weir/internal/replay/deliver.go",
 		},
 		instead: "inventory.OpenQueue",
 	},

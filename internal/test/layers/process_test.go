@@ -17,10 +17,10 @@ var changesProcess = regexp.MustCompile(`\b(runtime\.(LockOSThread|Set[A-Za-z]*(
 
 // mayChangeProcess gives the reason for each exception.
 var mayChangeProcess = map[string]string{
-	"drain/internal/source/thread_linux.go":               "it runs only with host.Options.OwnsProcess",
-	"drain/internal/source/thread_other.go":               "likewise",
-	"internal/system/unixsocket/bind_other.go":            "macOS takes a socket's mode from the umask, which is restored",
-	"weida/transport/localtransport/namedpipe_windows.go": "Windows identifies a peer on a thread, which is given back",
+	"drain/internal/source/thread_linux.go":              "it runs only with host.Options.OwnsProcess",
+	"drain/internal/source/thread_other.go":              "likewise",
+	"internal/system/unixsocket/bind_other.go":           "macOS takes a socket's mode from the umask, which is restored",
+	"weida/internal/localtransport/namedpipe_windows.go": "Windows identifies a peer on a thread, which is given back",
 }
 
 func TestLibrariesLeaveTheProcessAlone(t *testing.T) {

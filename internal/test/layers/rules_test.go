@@ -18,25 +18,33 @@ type rule struct {
 
 const (
 	// product is everything that users can import.
-	product = "wab ingest sources drain sinks spool weida clients conformance"
+	product = "wab ingest sources engine drain sinks spool weida clients conformance"
 	// testSupport helps tests. It may import anything.
-	testSupport = "internal/test */*test */*/*test */*/*/*test cmd/*/e2e"
+	testSupport = "internal/test sinks/sinktest */internal/*test */internal/*/*test cmd/*/e2e"
 )
 
 var rules = []rule{
 	{
-		from: "internal",
-		exceptFrom: "internal/format internal/storage internal/messaging/connectors internal/system/tlsdial " +
-			"internal/delivery/order internal/delivery/host internal/engine",
-		not:    product + " internal/format internal/storage internal/messaging/connectors internal/engine",
-		reason: "the foundation serves every layer, so it knows none of them",
+		from: "internal", not: "drain engine ingest sources spool weida clients conformance cmd",
+		reason: "internal/ is the lowest layer, and holds only formats, settings and helpers",
 	},
 	{
-		from: "spool internal/engine", not: "ingest sources sinks/* weida internal/format",
-		reason: "a program that embeds the log and its delivery links no source, sink or format that it does not use",
+		from:       "internal",
+		exceptFrom: "internal/format internal/storage internal/delivery/order internal/delivery/host",
+		not:        product + " internal/format internal/storage",
+		reason:     "the foundation serves every layer, so it knows none of them",
 	},
 	{
-		from: "internal/format", not: product + " internal/messaging/connectors", except: "wab/record",
+		from: "spool engine", exceptFrom: "engine/handoff",
+		not:    "ingest sources sinks/* weida internal/format engine/handoff",
+		reason: "a program that embeds the log and its delivery links no source, sink, format or hand-off",
+	},
+	{
+		from: "engine", not: "spool ingest sources weida",
+		reason: "the engine runs a data directory, and does not know how its records arrive",
+	},
+	{
+		from: "internal/format", not: product, except: "wab/record",
 		exceptFrom: "internal/format/opening",
 		reason:     "sources, sinks and the broker share these formats, which need only the record type",
 	},
@@ -62,11 +70,19 @@ var rules = []rule{
 		reason: "the log is usable alone, and treats payloads as bytes",
 	},
 	{
-		from: "ingest sources", not: "drain sinks weida",
+		from: "ingest sources", exceptFrom: "sources/outboxsource sources/weidasource", not: "engine drain sinks weida",
 		reason: "an ack depends on the log alone, never on delivery",
 	},
 	{
-		from: "drain", not: "ingest sources sinks/* weida",
+		from: "sources/weidasource", not: "engine drain sinks",
+		reason: "a hub receives over weida, and its confirm depends on the log alone",
+	},
+	{
+		from: "sources/outboxsource", not: "engine drain sinks/* weida", except: "engine/tracking",
+		reason: "an outbox learns only from package tracking what the sinks have done with its rows",
+	},
+	{
+		from: "drain", not: "ingest sources engine sinks/* weida",
 		reason: "the drain applies one policy to every source and sink",
 	},
 	{
@@ -90,18 +106,17 @@ var rules = []rule{
 		reason: "the drain's decisions and waits can each be read and tested alone",
 	},
 	{
-		from: "sinks", not: "ingest sources drain wab", except: "wab/record wab/vfs",
+		from: "sinks", not: "ingest sources engine drain wab", except: "wab/record wab/vfs",
 		reason: "a sink classifies a response; only the drain retries, parks and confirms",
 	},
 	{
-		from: "weida internal/messaging/connectors", exceptFrom: "weida/broker/wabstore",
-		not: "ingest sources drain sinks wab", except: "wab/record",
-		reason: "weida is usable without weir. The connectors are a part of it, but both cmd/weida and " +
-			"weida/cluster must see them",
+		from: "weida", exceptFrom: "weida/broker/wabstore",
+		not: "ingest sources engine drain sinks wab", except: "wab/record",
+		reason: "weida is usable without weir",
 	},
 	{
-		from: "weida", exceptFrom: "weida/broker weida/cluster weida/internal/backlog",
-		not: "weida/broker weida/cluster internal/messaging/connectors", except: "internal/messaging/foreign",
+		from: "weida", exceptFrom: "weida/broker weida/cluster weida/connectors weida/internal/backlog",
+		not:    "weida/broker weida/cluster weida/connectors",
 		reason: "a program that uses the library does not link the broker",
 	},
 	{
@@ -109,7 +124,7 @@ var rules = []rule{
 		reason: "the ZeroMQ library stands alone",
 	},
 	{
-		from: "clients internal/system/tlsdial", not: product, except: "clients ingest/frame wab/record",
+		from: "clients ingest/tlsdial", not: product, except: "clients ingest/frame ingest/tlsdial wab/record",
 		reason: "a producer links the wire format and nothing of the daemon. tlsdial is a part of the Go client " +
 			"that the conformance runner must see",
 	},
@@ -181,9 +196,13 @@ func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 		"internal/format/opening":  "sinks/httpsink",
 		"internal/delivery/order":  "drain",
 		"internal/delivery/host":   "drain",
-		"internal/engine/account":  "internal/format/opening",
+		"engine/account":           "internal/format/opening",
 		"internal/storage/tally":   "wab",
-		"wab/segfile":              "drain",
+		"internal/storage/segfile": "engine",
+		"wab/internal/folder":      "drain",
+		"engine/handoff":           "sources",
+		"sources/weidasource":      "engine",
+		"sources/outboxsource":     "drain",
 		"sources/httpsource":       "sinks",
 		"drain/internal/pace":      "sinks/kafkasink",
 		"drain/internal/shard":     "drain",
@@ -194,10 +213,10 @@ func TestEachRuleRefusesAForbiddenImport(t *testing.T) {
 		"drain/internal/window":    "drain/internal/send",
 		"sinks/pgsink":             "drain/deadletter",
 		"weida/broker":             "wab",
-		"weida/zmq":                "internal/event",
+		"weida/zmq":                "internal/base/event",
 		"weida/queue":              "weida/broker",
 		"clients/go":               "ingest",
-		"cmd/weir/internal/daemon": "wab/vfs/vfstest",
+		"cmd/weir/internal/daemon": "internal/test/vfstest",
 	} {
 		broken := brokenRules(listed{ImportPath: module + "/" + pkg, Imports: []string{module + "/" + imported}})
 		if len(broken) == 0 {

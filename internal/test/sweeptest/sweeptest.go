@@ -11,8 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/vfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // A Sweep describes a step. Run checks that it reports each failure, and that what it has done is

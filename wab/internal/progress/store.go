@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/internal/storage/readback"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/weir-agent/weir/internal/test/lyingfs"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 func TestWrongAttributesRefuseAndLoseNoMessage(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/weida/internal/backlog"
 )
 

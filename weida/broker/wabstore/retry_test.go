@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/weida/broker"
 )
 

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/base/event"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/base/event"
 )
 
 // TestGROPreservesDatagramBoundaries sends many datagrams per call, as quic-go does, and reads them

@@ -10,7 +10,7 @@ import (
 
 	quic "github.com/quic-go/quic-go"
 
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/base/event"
 )
 
 // endpoint owns the socket of a dialler or listener and counts the links that use it.

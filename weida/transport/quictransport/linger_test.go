@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // send sends the given number of one-way streams and waits for their receipts, if enabled.

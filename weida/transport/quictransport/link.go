@@ -6,7 +6,7 @@ import (
 
 	quic "github.com/quic-go/quic-go"
 
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
+	"github.com/weir-agent/weir/weida/deadlink"
 	"github.com/weir-agent/weir/weida/transport"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	quic "github.com/quic-go/quic-go"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
+	"github.com/weir-agent/weir/internal/test/transporttest"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
-	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
 // dial returns the dialling end of a new link without accepting it.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // After the network is cut, a side that sends data or keep-alives notices within two seconds, and

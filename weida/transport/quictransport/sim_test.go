@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // simulated runs f in a synctest bubble with a rig on a simulated network. The rig is closed inside

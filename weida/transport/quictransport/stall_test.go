@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
+	"github.com/weir-agent/weir/internal/test/simnet"
+	"github.com/weir-agent/weir/weida/deadlink"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
 )
 
 // narrowPath drops the outgoing packets that exceed its MTU or its rate.

@@ -9,9 +9,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/weir-agent/weir/internal/test/simnet"
+	"github.com/weir-agent/weir/internal/test/transporttest"
 	"github.com/weir-agent/weir/weida/transport"
-	"github.com/weir-agent/weir/weida/transport/simnet"
-	"github.com/weir-agent/weir/weida/transport/transporttest"
 )
 
 func TestMain(m *testing.M) {

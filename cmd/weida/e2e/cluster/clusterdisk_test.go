@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // disk is a loop-mounted file system that can simulate power loss.

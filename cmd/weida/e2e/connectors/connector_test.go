@@ -19,10 +19,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
+	"github.com/weir-agent/weir/internal/test/kafkatest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/natstest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
-	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
-	"github.com/weir-agent/weir/sinks/natssink/natstest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

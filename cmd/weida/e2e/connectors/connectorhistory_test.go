@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weida/e2e/internal/weidatest"
-	"github.com/weir-agent/weir/internal/messaging/connectors/socket"
-	"github.com/weir-agent/weir/internal/messaging/connectors/zeromq"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida/connector"
+	"github.com/weir-agent/weir/weida/connectors/socket"
+	"github.com/weir-agent/weir/weida/connectors/zeromq"
 )
 
 var connectorHistories = flag.Uint64("connector-histories", 2, "how many histories TestConnectorHistories draws")

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/peers"
 )
 
 // access says who may connect, publish and consume. A reload changes it, also for open links.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/messaging/connectors"
 	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/connectors"
 )
 
 // queues is implemented by a broker, and by a cluster node for the queues that it owns.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/internal/expiry"
+	"github.com/weir-agent/weir/internal/setting/expiry"
 )
 
 const (

@@ -23,11 +23,11 @@ import (
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/internal/service"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/internal/system/durabledir"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/cluster"
+	"github.com/weir-agent/weir/weida/deadlink"
 )
 
 // clusterSupport reports whether this binary was built with -tags cluster.

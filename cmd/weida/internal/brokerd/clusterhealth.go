@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
-	"github.com/weir-agent/weir/internal/messaging/replication"
 	"github.com/weir-agent/weir/weida/cluster"
+	"github.com/weir-agent/weir/weida/replication"
 )
 
 // readyz succeeds if this node has caught up. With ?joined, all replicas in the cluster must be current, and with

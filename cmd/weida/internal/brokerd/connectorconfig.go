@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/messaging/connectors"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/system/secretfile"
 	"github.com/weir-agent/weir/weida/connector"
+	"github.com/weir-agent/weir/weida/connectors"
 )
 
 // Connector is one [[connector]] table. Validation reads its files into Login.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
-	"github.com/weir-agent/weir/internal/messaging/connectors"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/connector"
+	"github.com/weir-agent/weir/weida/connectors"
 	"github.com/weir-agent/weir/weida/session"
 	"github.com/weir-agent/weir/weida/transport"
 )

@@ -17,9 +17,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
-	"github.com/weir-agent/weir/cmd/internal/peers"
 	"github.com/weir-agent/weir/cmd/internal/service"
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/system/durabledir"
 	"github.com/weir-agent/weir/internal/system/filesystem"
 	"github.com/weir-agent/weir/internal/system/freebind"
@@ -27,10 +26,11 @@ import (
 	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
 	"github.com/weir-agent/weir/weida/broker/wabstore"
+	"github.com/weir-agent/weir/weida/deadlink"
+	"github.com/weir-agent/weir/weida/peers"
 )
 
 // drainTimeout is how long shutdown waits for written data to reach the peers.

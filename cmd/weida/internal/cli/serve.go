@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/internal/messaging/deadlink"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/deadlink"
 )
 
 // serveCmd holds the flags of `weida serve`.

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/internal/messaging/linkgroup"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/linkgroup"
 )
 
 // settleTimeout is how long sub waits at exit for its reports to reach the peer.

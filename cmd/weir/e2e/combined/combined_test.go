@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // previousRelease is the commit that a rollback goes to.

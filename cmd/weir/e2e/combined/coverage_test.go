@@ -68,7 +68,7 @@ var omittedSettings = []omission{
 	omit("it authenticates a request, and changes no record's fate", in("sink.http",
 		`header_files header_env token_file token_env username password_file password_env cert_file key_file ca_file
 		oauth_* aws_* signing_*`)...),
-	omit("it shapes a request for a certain server; sinks/httpsink/receivertest runs those", in("sink.http",
+	omit("it shapes a request for a certain server; internal/test/receivertest runs those", in("sink.http",
 		`preset labels time_field time_zone id_field added_fields index max_streams accept_loss indexer_ack
 		indexer_ack_timeout max_record_bytes method prefix suffix payload content_type header_fields bulk_action`)...),
 	omit("it maps responses to the outcomes that the endpoint of a history gives by its status",

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 )
 
 const volumeBytes = 96 << 20

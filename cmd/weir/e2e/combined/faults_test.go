@@ -9,8 +9,8 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launch"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // outage gives a destination a fault, and sends it records until some requests have failed.

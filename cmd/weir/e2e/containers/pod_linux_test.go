@@ -19,8 +19,8 @@ import (
 
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
+	"github.com/weir-agent/weir/internal/test/s3test"
 	"github.com/weir-agent/weir/internal/test/testaddr"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 )
 
 // pod does for a manifest what the kubelet and a container runtime do. Every container runs from weir's image, as

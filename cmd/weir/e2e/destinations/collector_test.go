@@ -9,8 +9,8 @@ import (
 
 	"github.com/klauspost/compress/snappy"
 
+	"github.com/weir-agent/weir/internal/test/receivertest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
-	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
 )
 
 // An SDK drops what gets 400, so weir must not be stricter than the Collector that it stands in for.

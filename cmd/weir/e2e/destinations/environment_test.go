@@ -19,10 +19,10 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/mysqltest"
+	"github.com/weir-agent/weir/internal/test/natstest"
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
-	"github.com/weir-agent/weir/sinks/natssink/natstest"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 )
 
 // Both passwords contain passwordMark, which is the same in every encoding of a URL.

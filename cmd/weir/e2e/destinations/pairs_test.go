@@ -21,8 +21,8 @@ import (
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/pgtest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

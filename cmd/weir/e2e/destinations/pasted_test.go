@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
-	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
+	"github.com/weir-agent/weir/internal/test/receivertest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

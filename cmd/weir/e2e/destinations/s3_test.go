@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
+	"github.com/weir-agent/weir/internal/test/s3test"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

@@ -13,12 +13,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
-	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
-	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
-	"github.com/weir-agent/weir/sinks/natssink/natstest"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
+	"github.com/weir-agent/weir/internal/test/clickhousetest"
+	"github.com/weir-agent/weir/internal/test/kafkatest"
+	"github.com/weir-agent/weir/internal/test/mysqltest"
+	"github.com/weir-agent/weir/internal/test/natstest"
+	"github.com/weir-agent/weir/internal/test/pgtest"
+	"github.com/weir-agent/weir/internal/test/s3test"
 )
 
 // starterServer is a real server for a starter.

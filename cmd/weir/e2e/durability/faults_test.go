@@ -16,9 +16,9 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/ledger"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // faultKinds lists the ways in which an operation can fail.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 )
 
 // A disk operation hangs, as during a multipath failover. When weir is told to stop, producers wait

@@ -16,8 +16,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // mountWith runs a command that mounts something at its last argument, which mountWith adds and returns.

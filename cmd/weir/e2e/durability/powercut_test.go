@@ -13,8 +13,8 @@ import (
 	"time"
 
 	weir "github.com/weir-agent/weir/clients/go"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
+	"github.com/weir-agent/weir/internal/test/disktest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 // TestPowerCutInTheMiddleOfASync repeatedly blocks an fdatasync under load and saves the files as a

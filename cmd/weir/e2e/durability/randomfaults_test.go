@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 )
 
 // TestOneDiskFaultAfterTheOther injects a random sequence of faults, with a kill or stop after

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launch"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // backlog starts the daemon, pushes n records and kills it, leaving them undelivered on disk.

@@ -19,10 +19,10 @@ import (
 
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 // rig is a weir with its producers, its endpoint and a ledger.

@@ -12,7 +12,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
+	"github.com/weir-agent/weir/internal/test/s3test"
 )
 
 // TestLedgerOfTheHandoff replaces six pods during an outage, in turn by SIGTERM and by SIGKILL, and deletes their

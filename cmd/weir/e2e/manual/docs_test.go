@@ -17,15 +17,15 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/internal/test/clickhousetest"
+	"github.com/weir-agent/weir/internal/test/kafkatest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/markdown"
+	"github.com/weir-agent/weir/internal/test/mysqltest"
+	"github.com/weir-agent/weir/internal/test/pgtest"
+	"github.com/weir-agent/weir/internal/test/receivertest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/sinks/clickhousesink/clickhousetest"
-	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
-	"github.com/weir-agent/weir/sinks/kafkasink/kafkatest"
-	"github.com/weir-agent/weir/sinks/mysqlsink/mysqltest"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 

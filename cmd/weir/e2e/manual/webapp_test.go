@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/markdown"
-	"github.com/weir-agent/weir/sinks/httpsink/receivertest"
+	"github.com/weir-agent/weir/internal/test/receivertest"
 )
 
 // webFrameworks is the need of a page whose applications push with our clients.

@@ -25,12 +25,12 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/engine/handoff"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // browser starts a headless Chromium. If there is none, the test is skipped, or fails in CI.

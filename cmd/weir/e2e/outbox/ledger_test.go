@@ -12,10 +12,10 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/test/outboxrig"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 func TestNoEventIsLostOrReorderedThroughFaults(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
-	"github.com/weir-agent/weir/sinks/pgsink/pgtest"
+	"github.com/weir-agent/weir/internal/test/pgtest"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 func TestTheRelayFollowsAFailoverBetweenSeveralHosts(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/internal/test/memorys3"
 	"github.com/weir-agent/weir/internal/test/outboxrig"
+	"github.com/weir-agent/weir/internal/test/s3test"
 	"github.com/weir-agent/weir/internal/test/seedtest"
-	"github.com/weir-agent/weir/sinks/s3sink/s3test"
 )
 
 var soakTime = flag.Duration("soak", time.Minute, "how long TestSoak runs")

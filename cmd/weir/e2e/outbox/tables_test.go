@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // ownTable is a table as an application would make it. Its rows have one aggregate.

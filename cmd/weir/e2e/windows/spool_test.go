@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
+	"github.com/weir-agent/weir/internal/test/disktest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
-	"github.com/weir-agent/weir/wab/wabtest/disktest"
 )
 
 func TestAckedRecordsSurvive25Kills(t *testing.T) {

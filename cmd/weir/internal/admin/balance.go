@@ -1,6 +1,6 @@
 package admin
 
-import "github.com/weir-agent/weir/internal/engine/account"
+import "github.com/weir-agent/weir/engine/account"
 
 // The figures that package account works out.
 type (

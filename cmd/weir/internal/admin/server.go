@@ -18,10 +18,10 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/sources/outboxsource"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -1,6 +1,11 @@
 package admin
 
-import "time"
+import (
+	"time"
+
+	"github.com/weir-agent/weir/engine/handoff"
+	"github.com/weir-agent/weir/sources/outboxsource"
+)
 
 // Status is the response to /api/v1/status. The JSON field names are stable.
 type Status struct {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
+	"github.com/weir-agent/weir/engine/handoff"
 )
 
 func TestAWaitNamesTheBacklogsThatItLeavesInTheBucket(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/internal/engine/sinkplan"
 )
 
 // describeSinks says what becomes of each sink. It returns nothing if the sinks are those of the last run.

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/cmd/weir/internal/pasted"
 	"github.com/weir-agent/weir/internal/base/shell"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/pasted"
 )
 
 // A starter is the short configuration for a new installation. The defaults of some settings cannot change, because

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
-	"github.com/weir-agent/weir/cmd/weir/internal/pasted"
+	"github.com/weir-agent/weir/internal/setting/pasted"
 	"github.com/weir-agent/weir/internal/setting/pgurl"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 const outboxHead = `# Relays the rows of an outbox table. See docs/reference/outbox.md.

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/pasted"
+	"github.com/weir-agent/weir/internal/setting/pasted"
 )
 
 // recordField matches a field of the record, like {.order} or {.customer.id}.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/internal/command"
-	"github.com/weir-agent/weir/cmd/weir/internal/pasted"
+	"github.com/weir-agent/weir/internal/setting/pasted"
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 

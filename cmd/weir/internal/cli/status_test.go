@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/engine/handoff"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // Trouble with delivery must not hide trouble with the disk.

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
+	"github.com/weir-agent/weir/engine/handoff"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 

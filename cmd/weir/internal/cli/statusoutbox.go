@@ -5,8 +5,8 @@ import (
 	"io"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // printOutbox writes the rows of the status table for a source that relays an outbox.

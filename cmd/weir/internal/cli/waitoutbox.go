@@ -13,8 +13,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/completion"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // outboxPollInterval is longer than pollInterval, because each request queries the application's database.

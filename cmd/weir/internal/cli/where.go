@@ -18,9 +18,9 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/locate"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 const maxWhereLimit = 100_000

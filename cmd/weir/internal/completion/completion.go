@@ -20,7 +20,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // Verdict is the result of the rule.

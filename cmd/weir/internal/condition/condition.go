@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/internal/engine/account"
-	"github.com/weir-agent/weir/internal/stages"
 )
 
 // trait says where a condition shows.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 // await makes records wait, while requests at the limit of concurrency have not returned for the same time.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
+	"github.com/weir-agent/weir/engine/handoff"
 )
 
 func TestConditionsOfTheHandoff(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/internal/storage/tally"
 )
 

@@ -2,7 +2,7 @@ package condition
 
 import (
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 // isOperation reports whether a stage is an operator's command. It may be slow without any fault.

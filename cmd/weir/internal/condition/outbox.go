@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 const (

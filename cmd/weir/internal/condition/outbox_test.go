@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // wantJudgement checks all conditions, and a part of their texts or of the answers.

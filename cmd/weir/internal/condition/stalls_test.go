@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 func (s *scene) period(from, to time.Duration) (p stages.Period) {

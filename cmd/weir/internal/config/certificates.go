@@ -1,6 +1,6 @@
 package config
 
-import "github.com/weir-agent/weir/cmd/internal/expiry"
+import "github.com/weir-agent/weir/internal/setting/expiry"
 
 // CertificateFiles returns the files with certificates that the settings name.
 func (c *Config) CertificateFiles() []expiry.File {

@@ -24,11 +24,11 @@ import (
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/system/secretfile"
 	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/sources/tlssource"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // Config is the whole configuration.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/givenurl"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/givenurl"
 )
 
 // DefaultFile is the file in the data directory that records go to if no sink is chosen.

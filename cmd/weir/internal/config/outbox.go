@@ -3,9 +3,9 @@ package config
 import (
 	"slices"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/givenurl"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/givenurl"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // outboxMemoryLimit leaves room for the program's code within 200 MiB, while an outage holds max_rows.

@@ -3,12 +3,12 @@ package config
 import (
 	"path/filepath"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
-	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/system/ownfiles"
 	"github.com/weir-agent/weir/sinks/filesink"
 	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/sources/httpsource"
+	"github.com/weir-agent/weir/sources/weidasource"
 )
 
 // OwnFiles returns the files that weir creates (docs/reference/format.md).

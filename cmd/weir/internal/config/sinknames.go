@@ -3,7 +3,7 @@ package config
 import (
 	"fmt"
 
-	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/engine/datadir"
 )
 
 // A [sink] behaves like a single [[sink]], but the two forms were released with different names for their files,

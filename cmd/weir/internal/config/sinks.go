@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/givenurl"
-	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/givenurl"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/clickhousesink"
 	"github.com/weir-agent/weir/sinks/filesink"

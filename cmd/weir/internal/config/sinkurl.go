@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/givenurl"
-	"github.com/weir-agent/weir/cmd/weir/internal/pasted"
 	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/givenurl"
+	"github.com/weir-agent/weir/internal/setting/pasted"
 )
 
 // declareURLs adds url_file and url_env to the sections of the types whose URL can have a secret, and the variables

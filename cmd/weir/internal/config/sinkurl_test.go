@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/givenurl"
 	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/givenurl"
 )
 
 func writeURLFile(t *testing.T, file, text string) string {

@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/httpsource"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // Socket is the name of the source that producers push to.

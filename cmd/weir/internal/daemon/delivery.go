@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/engine"
+	"github.com/weir-agent/weir/engine"
 	"github.com/weir-agent/weir/sinks"
 )
 

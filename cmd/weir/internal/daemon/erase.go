@@ -15,11 +15,11 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/stages"
-	"github.com/weir-agent/weir/wab/quarantine"
+	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/wab/record"
 )
 

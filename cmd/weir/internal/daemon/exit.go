@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/completion"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
-	"github.com/weir-agent/weir/internal/engine"
-	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/engine"
+	"github.com/weir-agent/weir/engine/account"
 )
 
 // ErrUndelivered is the error of Run if fail_if_undelivered is set and something is left. The last line of the log

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/engine"
-	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/engine"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -7,11 +7,10 @@ import (
 	"os"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff/s3bucket"
-	"github.com/weir-agent/weir/internal/engine/tracking"
+	"github.com/weir-agent/weir/engine/handoff"
+	"github.com/weir-agent/weir/engine/handoff/s3bucket"
+	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/wab/record"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
-	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/wab/segment"
+	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/internal/storage/segment"
 )
 
 // keyStore has the encryption keys.

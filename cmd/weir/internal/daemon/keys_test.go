@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // The old key can be given up only when no active segment needs it.

@@ -5,7 +5,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain"
-	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/base/histogram"
 )
 
 func requestsStatus(r drain.RequestStats) admin.Requests {

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/weir-agent/weir/internal/engine"
+	"github.com/weir-agent/weir/engine"
 )
 
 // shutdown stops the parts in an order that loses nothing, and counts what is left.

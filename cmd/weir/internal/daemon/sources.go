@@ -9,12 +9,12 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/ingest"
-	"github.com/weir-agent/weir/internal/engine/tracking"
+	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/format/opening"
-	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sources"
+	"github.com/weir-agent/weir/sources/outboxsource"
 	"github.com/weir-agent/weir/wab/record"
 )
 

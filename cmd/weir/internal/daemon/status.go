@@ -14,12 +14,12 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/metrics"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/histogram"
 	"github.com/weir-agent/weir/internal/base/nonblock"
-	"github.com/weir-agent/weir/internal/engine/account"
-	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/segment"
 )
 
 // mapSegments limits the length of a shard's segment map.

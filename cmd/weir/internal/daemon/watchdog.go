@@ -3,7 +3,7 @@ package daemon
 import (
 	"time"
 
-	"github.com/weir-agent/weir/internal/stages"
+	"github.com/weir-agent/weir/internal/base/stages"
 )
 
 // diskPatience is how long a disk may hang before the watchdog gets no more pings. It outlasts the freeze for a snapshot,

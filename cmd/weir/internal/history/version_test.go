@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 )
 
 func TestLaterVersionIsLeftAlone(t *testing.T) {

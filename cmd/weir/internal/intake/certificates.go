@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/cmd/internal/expiry"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/setting/expiry"
 )
 
 // certificateInterval is the least time between two reads of the certificate files.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/format/opening"
-	"github.com/weir-agent/weir/internal/stages"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sources/filesource"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sources/weidasource"
 )
 
 // hub is a weida source.

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // outbox is an outbox source.

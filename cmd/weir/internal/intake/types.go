@@ -1,12 +1,12 @@
 package intake
 
 import (
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
-	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sources/filesource"
 	"github.com/weir-agent/weir/sources/httpsource"
+	"github.com/weir-agent/weir/sources/outboxsource"
+	"github.com/weir-agent/weir/sources/weidasource"
 )
 
 // The types for which the configuration has rules of its own, such as the sinks that they may go to.

@@ -7,11 +7,11 @@ import (
 	"path/filepath"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/engine/account"
-	"github.com/weir-agent/weir/internal/engine/datadir"
-	"github.com/weir-agent/weir/internal/engine/sinkplan"
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/engine/sinkplan"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/engine/account"
-	"github.com/weir-agent/weir/internal/engine/datadir"
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab/record"
-	"github.com/weir-agent/weir/wab/segfile"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

@@ -11,14 +11,14 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/internal/engine/datadir"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/retained"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/segfile"
-	"github.com/weir-agent/weir/wab/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 

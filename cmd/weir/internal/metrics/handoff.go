@@ -1,5 +1,9 @@
 package metrics
 
+import (
+	"github.com/weir-agent/weir/engine/handoff"
+)
+
 // handoffSeries lists the series that exist only with the hand-off.
 var handoffSeries = []seriesDef{
 	{"weir_handoff_copied_records", "Undelivered records that have a copy in the bucket, summed over the sinks.", nil},

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
-	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/internal/base/histogram"
 )
 
 // Source provides the values of the series.

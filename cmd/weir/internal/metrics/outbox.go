@@ -1,6 +1,9 @@
 package metrics
 
-import "github.com/weir-agent/weir/cmd/weir/internal/admin"
+import (
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/sources/outboxsource"
+)
 
 // outboxSeries lists the series that exist only for a source that relays an outbox table.
 var outboxSeries = []seriesDef{

@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/handoff"
-	"github.com/weir-agent/weir/cmd/weir/internal/outboxsource"
-	"github.com/weir-agent/weir/internal/histogram"
+	"github.com/weir-agent/weir/engine/handoff"
+	"github.com/weir-agent/weir/internal/base/histogram"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // Reference writes the metrics reference. It gets the types and the fixed label values by scraping

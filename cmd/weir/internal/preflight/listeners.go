@@ -12,10 +12,10 @@ import (
 	"strconv"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
 	"github.com/weir-agent/weir/internal/system/freebind"
 	"github.com/weir-agent/weir/internal/system/unixsocket"
 	"github.com/weir-agent/weir/sources/httpsource"
+	"github.com/weir-agent/weir/sources/weidasource"
 )
 
 // listeners checks the addresses that a start listens on, in its order.

@@ -12,12 +12,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/weidasource"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/system/secretfile"
 	"github.com/weir-agent/weir/sinks/filesink"
 	"github.com/weir-agent/weir/sinks/weidasink"
 	"github.com/weir-agent/weir/sources/filesource"
-	"github.com/weir-agent/weir/wab/segfile"
+	"github.com/weir-agent/weir/sources/weidasource"
 	"github.com/weir-agent/weir/wab/vfs"
 	"github.com/weir-agent/weir/weida"
 )

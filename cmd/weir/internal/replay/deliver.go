@@ -11,10 +11,10 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/delivery/host"
-	"github.com/weir-agent/weir/internal/engine/account"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/vfs"
 )

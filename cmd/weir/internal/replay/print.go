@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/engine/account"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/filesink"
 	"github.com/weir-agent/weir/wab"

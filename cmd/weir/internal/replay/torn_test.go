@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/storage/quarantine"
+	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/quarantine"
-	"github.com/weir-agent/weir/wab/vfs/vfstest"
 )
 
 // The quarantine has reports of both kinds, and the last record of a log is where either can be.

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/setting/secret"
-	"github.com/weir-agent/weir/internal/stages"
 )
 
 // Secret is a setting that names a file.

@@ -28,18 +28,18 @@ type target struct {
 
 var targets = []target{
 	{"wab", []string{"wab"}},
-	{"wab/chain", []string{"wab/chain", "wab"}},
-	{"wab/cursorfile", []string{"wab/cursorfile", "wab"}},
-	{"wab/folder", []string{"wab"}},
+	{"internal/storage/chain", []string{"internal/storage/chain", "wab"}},
+	{"internal/storage/cursorfile", []string{"internal/storage/cursorfile", "wab"}},
+	{"wab/internal/folder", []string{"wab"}},
 	{"wab/internal/progress", []string{"wab"}},
-	{"wab/quarantine", []string{"wab/quarantine", "wab"}},
-	{"wab/recovery", []string{"wab"}},
-	{"wab/segfile", []string{"wab"}},
+	{"internal/storage/quarantine", []string{"internal/storage/quarantine", "wab"}},
+	{"internal/storage/recovery", []string{"wab"}},
+	{"internal/storage/segfile", []string{"wab"}},
 	{"ingest", []string{"ingest"}},
 	{"sources", []string{"sources"}},
 	{"sources/httpsource", []string{"sources/httpsource"}},
 	{"sources/filesource", []string{"sources/filesource"}},
-	{"cmd/weir/internal/weidasource", []string{"cmd/weir/internal/weidasource"}},
+	{"sources/weidasource", []string{"sources/weidasource"}},
 	{"drain", []string{"drain"}},
 	{"drain/internal/retry", []string{"drain/internal/retry", "drain"}},
 	{"drain/internal/shard", []string{"drain/internal/shard", "drain"}},
@@ -47,8 +47,8 @@ var targets = []target{
 	{"drain/internal/window", []string{"drain/internal/window", "drain"}},
 	{"sinks/filesink", []string{"sinks/filesink"}},
 	{"drain/deadletter", []string{"drain/deadletter"}},
-	{"drain/fanout", []string{"drain/fanout"}},
-	{"weida/broker", []string{"weida/broker", "weida/broker/wabstore", "cmd/weir/internal/weidasource"}},
+	{"engine/fanout", []string{"engine/fanout"}},
+	{"weida/broker", []string{"weida/broker", "weida/broker/wabstore", "sources/weidasource"}},
 	{"weida/broker/wabstore", []string{"weida/broker/wabstore"}},
 	{"weida/internal/backlog", []string{"weida/broker/wabstore"}},
 	{"cmd/weir/internal/daemon", []string{"cmd/weir/internal/daemon"}},
@@ -58,8 +58,8 @@ var targets = []target{
 // decisions are the targets that do little I/O. Each of their conditions and updates gets a bug, which
 // their own table tests should notice: the simulations in package drain are too slow to run for each.
 var decisions = []target{
-	{"internal/engine/account", []string{"internal/engine/account"}},
-	{"internal/storage/tally", []string{"internal/storage/tally", "internal/engine/account"}},
+	{"engine/account", []string{"engine/account"}},
+	{"internal/storage/tally", []string{"internal/storage/tally", "engine/account"}},
 	{"drain/internal/blame", []string{"drain/internal/blame"}},
 	{"drain/internal/pace", []string{"drain/internal/pace"}},
 	{"drain/internal/schedule", []string{"drain/internal/schedule"}},
@@ -148,11 +148,11 @@ func possibleBugs(o options) ([]bug, error) {
 // testedThrough has the packages whose tests run much of another package's code.
 var testedThrough = map[string][]string{
 	"weida":                      {"weida/queue"},
-	"internal/engine/account":    {"internal/engine", "cmd/weir/internal/handoff"},
-	"internal/engine/tracking":   {"internal/engine"},
+	"engine/account":             {"engine", "engine/handoff"},
+	"engine/tracking":            {"engine"},
 	"internal/system/s3client":   {"sinks/s3sink"},
 	"internal/system/unixsocket": {"internal/system/listeners"},
-	"cmd/weir/internal/givenurl": {"cmd/weir/internal/config"},
+	"internal/setting/givenurl":  {"cmd/weir/internal/config"},
 }
 
 // suitesOf returns a package, the one that owns it if it is internal, and those that test it. It leaves out those

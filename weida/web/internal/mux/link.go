@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-agent/weir/internal/event"
+	"github.com/weir-agent/weir/internal/base/event"
 	"github.com/weir-agent/weir/weida/transport"
 )
 

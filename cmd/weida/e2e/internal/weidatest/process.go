@@ -16,7 +16,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/launchtest"
-	"github.com/weir-agent/weir/weida/transport/transporttest"
+	"github.com/weir-agent/weir/internal/test/transporttest"
 )
 
 // Binary returns the weida under test: $WEIDA_BINARY, or one built with the tags of the test.

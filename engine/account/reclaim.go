@@ -1,0 +1,134 @@
+package account
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/storage/quarantine"
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// A record that comes back from quarantine gets to a sink as a requeued letter, which keeps the id it was acked with.
+
+const (
+	// letterOverhead is more than a store charges for a letter besides its payload.
+	letterOverhead = 2 << 10
+	// reclaimInterval is the pause while such records wait for a sink.
+	reclaimInterval = time.Second
+)
+
+// Recipient is a sink with a running drain.
+type Recipient struct {
+	Account *Account
+	Keyed   func() bool // reports whether it has an order key at present
+	// Reread, unless it is nil, reads the sink's DLQ again with the present keys.
+	Reread func() error
+	Log    *slog.Logger
+	Turn   turn.Turn // of the goroutine that calls Reclaim
+}
+
+// Reclaim delivers the records that were skipped as unreadable and can be read now.
+func Reclaim(ctx context.Context, data vfs.FS, codec *segment.Codec, log *slog.Logger, sinks []Recipient) {
+	n, err := quarantine.Reclaim(data, codec, func(shard int, records []record.Record) error {
+		return giveBack(ctx, sinks, shard, records)
+	})
+	if n > 0 {
+		log.Info("requeued records that were previously unreadable", "records", n)
+	}
+	if err != nil && ctx.Err() == nil {
+		log.Warn("some quarantined segments are unreadable; will retry at the next reload or start", "error", err)
+	}
+}
+
+func giveBack(ctx context.Context, sinks []Recipient, shard int, records []record.Record) error {
+	for _, to := range sinks {
+		if err := to.findHiddenLetters(); err != nil {
+			return err
+		}
+		if err := to.awaitFreePositions(ctx, records); err != nil {
+			return err
+		}
+	}
+	letters := make([]deadletter.Letter, len(records))
+	for i, r := range records {
+		letters[i] = deadletter.Letter{
+			Record: r, Shard: shard, Reason: "its segment was temporarily unreadable", Died: time.Now(),
+		}
+	}
+	for _, to := range sinks {
+		if err := to.requeue(ctx, letters); err != nil {
+			return err
+		}
+	}
+	for _, to := range sinks {
+		to.Account.Reclaimed(records)
+	}
+	return nil
+}
+
+// findHiddenLetters reads the letters that a missing key has hidden, since that key may be the one that has come back. A
+// record that has such a letter would otherwise be counted a second time.
+func (to Recipient) findHiddenLetters() error {
+	if to.Reread == nil || to.Account.Undelivered().locked == 0 {
+		return nil
+	}
+	return to.Reread()
+}
+
+// awaitFreePositions waits until a sink with an order key has finished the records that have the same positions as
+// these. Its drain would take each pair for two copies of one record, and have them wait for each other.
+func (to Recipient) awaitFreePositions(ctx context.Context, records []record.Record) error {
+	for to.Account.SharesPositions(records) && to.Keyed() {
+		if !to.Turn.Sleep(ctx, reclaimInterval) {
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// requeue durably gives the sink the letters of its sources. It waits for space in the store.
+func (to Recipient) requeue(ctx context.Context, letters []deadletter.Letter) error {
+	isForOthers := func(l deadletter.Letter) bool { return !to.Account.opts.Sources.Has(l.Source) }
+	own := slices.DeleteFunc(slices.Clone(letters), isForOthers)
+	for len(own) > 0 {
+		n, err := to.Account.requeueSome(ctx, own)
+		if errors.Is(err, deadletter.ErrFull) {
+			to.Log.Warn("records are waiting for space in the dead-letter store", "error", err)
+			if to.Turn.Sleep(ctx, reclaimInterval) {
+				continue
+			}
+		}
+		if err != nil {
+			return err
+		}
+		own = own[n:]
+	}
+	return nil
+}
+
+// requeueSome requeues as many of the first letters as fit, and returns their number.
+func (a *Account) requeueSome(ctx context.Context, letters []deadletter.Letter) (int, error) {
+	st := a.opts.Letters.Stats()
+	var ids []record.ID
+	for i := range letters {
+		st.Bytes += int64(len(letters[i].Payload)) + letterOverhead
+		if i > 0 && st.Bytes > st.MaxBytes {
+			break
+		}
+		letters[i] = letters[i].As(deadletter.Requeued)
+		ids = append(ids, letters[i].ID)
+	}
+	added := a.Inherit(ctx, letters[:len(ids)])
+	// This wakes the drain, and covers letters that the store had. The others may be delivered by now.
+	if _, err := a.opts.Letters.Requeue(ctx, ids...); err != nil && !errors.Is(err, deadletter.ErrNotFound) {
+		return 0, err
+	}
+	return len(ids), added
+}

@@ -1,0 +1,292 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/engine/fanout"
+	"github.com/weir-agent/weir/engine/sinkplan"
+	"github.com/weir-agent/weir/internal/base/hidden"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// This file gives the cursors and the DLQs the names that a sinkplan.Plan wants.
+//
+// Each step is synced before the next, and a cursor exists in its new place before it leaves the old one. So after a
+// crash, sinkplan.Make finds every sink whole under one of its names, and plans the steps that remain.
+
+// errNoRoomToRename means that a plan has failed before it has renamed or removed anything.
+var errNoRoomToRename = errors.New("no room for the cursor of a renamed sink")
+
+// changeSinks makes and applies the plan. weir must start on a full disk, even if it then cannot carry out a rename.
+func (e *Engine) changeSinks(stored sinkplan.Stored, configured []sinkplan.Configured) (sinkplan.Plan, error) {
+	plan := sinkplan.Make(stored, configured)
+	err := e.applyPlan(&plan)
+	if !errors.Is(err, errNoRoomToRename) {
+		return plan, err
+	}
+	e.opts.Unlimited.Warn("the disk is too full to carry a sink over to its new name; it counts as removed and added, "+
+		"so it may get some records again", "error", err)
+	stored.IsFull = true
+	plan = sinkplan.Make(stored, configured)
+	err = e.applyPlan(&plan)
+	return plan, err
+}
+
+// applyPlan ends with the named cursors open. No account is open yet.
+func (e *Engine) applyPlan(plan *sinkplan.Plan) error {
+	e.roster = plan.Roster
+	if plan.ChangesNothing {
+		return nil
+	}
+	for _, move := range plan.Unfinished {
+		if err := e.moveCursors(move); err != nil {
+			return fmt.Errorf("finish the renaming of sink %s: %w", move.To, err)
+		}
+	}
+	e.storeRoster(plan.Roster)
+	for i := range plan.Sinks {
+		s := &plan.Sinks[i]
+		if s.TakesTargetOf != "" {
+			e.opts.Unlimited.Warn("a sink now has the target of another, but not its waiting records; that endpoint can "+
+				"miss records, and get others again", "sink", s.Name, "target_of", s.TakesTargetOf)
+		}
+		err := e.leaveLog(s)
+		switch {
+		case s.Origin != sinkplan.Renamed:
+			e.warnIfNotContinued(plan, s, err)
+		case deadletter.IsNoSpace(err):
+			return fmt.Errorf("%w: %w", errNoRoomToRename, err)
+		case err != nil:
+			return renameError(s, err)
+		}
+	}
+	for i := range plan.Sinks {
+		s := &plan.Sinks[i]
+		if s.Origin != sinkplan.Renamed {
+			continue
+		}
+		if err := e.rename(s.Was, s.Name); err != nil {
+			return renameError(s, err)
+		}
+		e.opts.Unlimited.Info("a sink was renamed; it keeps its cursor, balance and dead letters", "sink", s.Name,
+			"was", s.Was)
+	}
+	e.openConsumers(plan)
+	return nil
+}
+
+func renameError(s *sinkplan.Sink, err error) error {
+	return fmt.Errorf("rename sink %s to %s: %w; check the disk, and start again", s.Was, s.Name, err)
+}
+
+// storeRoster only logs a failure, because weir must start on a full disk.
+func (e *Engine) storeRoster(roster sinkplan.Roster) {
+	if err := roster.Store(e.data); err != nil {
+		e.opts.Log.Warn("cannot store the sinks' targets; the next start may not recognize a renamed sink", "error", err)
+	}
+}
+
+// SetTargets stores a new Sink.Target for each sink, by its name, as after a reload. Calls must not overlap.
+func (e *Engine) SetTargets(targets map[string]string) { e.storeRoster(e.roster.WithTargets(targets)) }
+
+// PresentName returns the name of the sink that was once called name, or else name. It does no I/O.
+func (e *Engine) PresentName(name string) string {
+	var inUse []string
+	for _, q := range e.Queues() {
+		inUse = append(inUse, q.Name)
+	}
+	return e.roster.PresentName(name, inUse)
+}
+
+// FormerNames returns the names that a sink had before it was renamed.
+func (e *Engine) FormerNames(sink string) []string { return e.roster.Find(sink).FormerNames }
+
+// leaveLog gives a sink named cursors that continue those of the log.
+func (e *Engine) leaveLog(s *sinkplan.Sink) error {
+	for _, number := range s.LeavesLog {
+		if number >= len(e.wal.Shards()) {
+			continue
+		}
+		shard := e.wal.Shards()[number]
+		next, marks := shard.Cursor()
+		cursor := cursorfile.State{
+			Next: next, Highest: next.Segment, Marks: marks, Finished: shard.Finished(), Note: shard.Note(),
+			Lineage: shard.Lineage(),
+		}
+		cursor = cursor.Reroute(record.SourceSet{}, next) // a named cursor lists its sources, and it had all of them
+		name := datadir.CursorFile(s.Was, number)
+		if err := vfs.RemoveAny(e.data, name); err != nil { // a crash can have left one without its tally
+			return err
+		}
+		file := cursorfile.New(e.data, name, e.wal.Instance(), number)
+		if err := errors.Join(file.Save(cursor), file.Close()); err != nil {
+			return err
+		}
+		if err := endAccountOfLog(shard); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// warnIfNotContinued lets a start go on without a sink's new cursor, which takes some space. The sink keeps its DLQ,
+// and begins at the log's cursor.
+func (e *Engine) warnIfNotContinued(plan *sinkplan.Plan, s *sinkplan.Sink, err error) {
+	if err == nil {
+		return
+	}
+	e.opts.Unlimited.Warn("cannot give a sink its own cursor; it may get some records again, and begin a new balance",
+		"sink", s.Name, "error", err)
+	plan.Removed[s.Name] = s.Former // so that its losses are still reported
+}
+
+// endAccountOfLog removes the tally and the finished ranges from a cursor that now only follows the named cursors.
+func endAccountOfLog(shard *wab.Shard) error {
+	if len(shard.Note().Data) == 0 && len(shard.Finished()) == 0 {
+		return nil
+	}
+	at, marks := shard.Cursor()
+	shard.ConfirmWithNote(at, marks, nil, cursorfile.Note{})
+	return shard.StoreCursor()
+}
+
+// rename takes the three steps that package sinkplan describes.
+func (e *Engine) rename(from, to string) error {
+	fromDir, toDir := datadir.DeadLetterDir(from), datadir.DeadLetterDir(to)
+	if err := e.makeQueueDir(fromDir); err != nil { // without it, the first step would decide
+		return err
+	}
+	if err := e.removeEmptyQueue(toDir); err != nil {
+		return err
+	}
+	parked := sinkplan.ParkedName(from, to)
+	if err := e.moveCursors(sinkplan.Move{From: from, To: parked}); err != nil {
+		return err
+	}
+	if err := e.data.renameDir(fromDir, toDir); err != nil {
+		return err
+	}
+	return e.moveCursors(sinkplan.Move{From: parked, To: to})
+}
+
+// moveCursors renames the cursor in each shard that has one.
+func (e *Engine) moveCursors(move sinkplan.Move) error {
+	if err := e.data.SyncDir("."); err != nil { // the names of the DLQs decide where the cursors belong
+		return err
+	}
+	for shard := range e.wal.Shards() {
+		from := datadir.CursorFile(move.From, shard)
+		err := e.data.Rename(from, datadir.CursorFile(move.To, shard))
+		if errors.Is(err, fs.ErrExist) { // some file systems rename with a link, and a crash can leave both names
+			err = e.data.Remove(from)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		if err := e.data.SyncDir(segfile.ShardDir(shard)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeEmptyQueue removes what an earlier sink has left in a directory without letters, if there is one.
+func (e *Engine) removeEmptyQueue(dir string) error {
+	entries, err := e.data.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(entries, datadir.MayHoldLetters) {
+		return fmt.Errorf("%s is not empty", dir)
+	}
+	for _, entry := range entries {
+		if err := e.data.Remove(path.Join(dir, entry.Name)); err != nil {
+			return err
+		}
+	}
+	return e.data.Remove(dir)
+}
+
+// openConsumers opens the named cursors, and removes those of the sinks that are gone.
+func (e *Engine) openConsumers(plan *sinkplan.Plan) {
+	sources := map[string]record.SourceSet{}
+	for _, s := range plan.Sinks {
+		if s.Cursor != datadir.LogCursor || s.ReturnsToLog {
+			sources[s.Name] = s.Sources
+		}
+	}
+	e.consumers = e.openFanout(sources)
+	for _, r := range e.consumers.Removed() {
+		e.opts.Unlimited.Warn("a sink was removed from the configuration; its backlog goes to the sinks that take its "+
+			"sources", "sink", r.Name, "records", r.Records)
+	}
+	if only := &plan.Sinks[0]; only.ReturnsToLog {
+		e.returnToLog(only)
+	}
+}
+
+func (e *Engine) openFanout(sources map[string]record.SourceSet) *fanout.Group {
+	o := fanout.Options{
+		FS: e.data, Log: e.wal, Names: slices.Sorted(maps.Keys(sources)), Sources: sources,
+		Failed: func(name string, shard int, err error) {
+			e.opts.Log.Warn("cannot read or store a sink's cursor; more records may be redelivered after a restart",
+				"sink", name, "shard", shard, "error", err)
+		},
+	}
+	hidden.Set(&o, e.opts.Turns)
+	return fanout.Open(o)
+}
+
+// returnToLog makes the open named cursors of the only sink those of the log. If it cannot, the sink keeps them.
+func (e *Engine) returnToLog(only *sinkplan.Sink) {
+	for i, named := range e.consumers.Consumers(only.Name) {
+		shard := e.wal.Shards()[i]
+		at, marks := named.Cursor()
+		if len(named.Note().Data) == 0 { // an earlier start has moved this shard's cursor, or the sink has no tally
+			continue
+		}
+		shard.ConfirmWithNote(at, marks, named.Finished(), named.Note())
+		if shard.StoreCursor() != nil { // the WAL reports the failure
+			only.Cursor = only.Name
+			return
+		}
+	}
+	// The removal of a named cursor can fail, or be undone by a power cut. With a tally, it would then count as the
+	// later cursor, and take the sink's balance back to this moment.
+	for _, named := range e.consumers.Consumers(only.Name) {
+		at, marks := named.Cursor()
+		named.ConfirmWithNote(at, marks, named.Finished(), cursorfile.Note{})
+	}
+	_ = e.consumers.Close() // it stores the cursors, and reports its failures
+	e.consumers = e.openFanout(nil)
+}
+
+// closeRemovedAccounts ends the accounts of the sinks that are gone. The first sink keeps reporting their losses.
+func (e *Engine) closeRemovedAccounts(plan *sinkplan.Plan) {
+	first := e.Deliveries[0].account
+	for _, name := range slices.Sorted(maps.Keys(plan.Removed)) {
+		for _, shard := range slices.Sorted(maps.Keys(plan.Removed[name])) {
+			first.TakeOver(plan.Removed[name][shard])
+		}
+		_ = first.Store() // the WAL reports the failure
+	}
+	if plan.Sinks[0].Cursor == datadir.LogCursor {
+		return
+	}
+	for _, shard := range e.wal.Shards() {
+		_ = endAccountOfLog(shard) // likewise
+	}
+}

@@ -1,0 +1,225 @@
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/engine/internal/observe"
+	"github.com/weir-agent/weir/engine/sinkplan"
+	"github.com/weir-agent/weir/engine/tracking"
+	"github.com/weir-agent/weir/internal/base/hidden"
+	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/delivery/order"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/sinks"
+)
+
+// ErrDrainLost means that a drain has stopped, and cannot be restarted.
+var ErrDrainLost = errors.New("delivery stopped")
+
+// Delivery runs the drain for one sink. The drain and the sink can be replaced while producers keep pushing: the old
+// drain stops cleanly, and the new one resumes from its cursor. It is safe for concurrent use.
+type Delivery struct {
+	Queue
+	Log *slog.Logger
+
+	spec     Sink
+	plan     sinkplan.Sink
+	account  *account.Account
+	copies   *tracking.Sink
+	outages  *observe.Outages
+	restarts chan restart
+	stopped  chan struct{} // closed when run returns
+
+	holdsLog atomic.Bool // the drain may deliver only from the DLQ
+
+	listingDrops sync.Mutex // held during NoteDropping
+
+	mu     sync.Mutex // never held during I/O
+	state  State
+	paused bool            // by the caller
+	before drain.Stats     // totals of the drains that were replaced
+	holds  map[string]hold // by the sink whose records it awaits
+}
+
+// State has the parts of a Delivery that change.
+type State struct {
+	Sink        sinks.Sink
+	Order       *order.Plan
+	TryingSince time.Time // since Run or the last pause; a restart does not end an outage
+	// FoundSpilled has, by shard, the spilled records that were there at the start or came from another sink.
+	FoundSpilled []uint64
+
+	drain   *drain.Drain
+	options drain.Options
+	running context.Context // done once the drain is told to stop
+	stop    context.CancelFunc
+}
+
+// restart has the arguments and the result of Restart.
+type restart struct {
+	sink    sinks.Sink
+	options *drain.Options
+	result  chan error
+}
+
+func (d *Delivery) open(unlimited *slog.Logger) error {
+	d.outages = observe.NewOutages(unlimited, func(shard int) string { return observe.LastError(d.Stats(), shard) })
+	d.restarts = make(chan restart)
+	d.stopped = make(chan struct{})
+	d.holds = map[string]hold{}
+	left := d.account.Undelivered()
+	for shard := range d.account.Shards() {
+		d.state.FoundSpilled = append(d.state.FoundSpilled, uint64(left.Backlog(shard).Spilled))
+	}
+	sink, o, err := d.spec.Open(d)
+	if err != nil {
+		return err
+	}
+	return d.replace(sink, o)
+}
+
+// replace makes a new drain, while none runs. It owns fresh, which is nil to keep the sink.
+func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
+	o.SourceSet = d.spec.Sources
+	o.Observer = observe.Drain(d.Log, d.outages, d.account)
+	hidden.Set(&o, d.spec.Host)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if fresh != nil {
+		d.state.Sink = fresh
+	}
+	next, err := drain.New(d.account.Shards(), d.state.Sink, d.Letters, o)
+	if err != nil {
+		return err
+	}
+	if d.isPausedLocked() {
+		next.Pause()
+	}
+	if d.state.drain != nil {
+		d.before = total(d.before, d.state.drain.Stats())
+	}
+	d.state.drain = next
+	d.state.options = o
+	d.state.running, d.state.stop = context.WithCancel(context.Background())
+	d.state.Order = order.NewPlan(sinks.AbilitiesOf(d.state.Sink), order.Settings{
+		OrderKey: o.OrderKey, NeverOvertake: o.NeverOvertake, MaxInFlight: o.MaxInFlight,
+	})
+	return nil
+}
+
+// run runs one drain after another, until ctx is done.
+func (d *Delivery) run(ctx context.Context, own turn.Turn) error {
+	defer close(d.stopped)
+	d.changePause(func() { d.state.TryingSince = time.Now() })
+	for {
+		current := d.State()
+		ended := make(chan error, 1)
+		go func() { ended <- current.drain.Run(current.running) }()
+		select {
+		case err := <-ended:
+			return errors.Join(ErrDrainLost, err)
+		case <-ctx.Done():
+			own.Wait()
+			current.stop()
+			return <-ended
+		case r := <-d.restarts:
+			own.Wait()
+			current.stop()
+			err := <-ended
+			err = errors.Join(err, d.replace(r.sink, *cmp.Or(r.options, &current.options)))
+			if err != nil {
+				r.result <- ErrDrainLost
+				return errors.Join(ErrDrainLost, err)
+			}
+			r.result <- nil
+		}
+	}
+}
+
+// Restart replaces the drain, and the sink and the options unless they are nil. Invalid options change nothing. It owns
+// fresh, and closes the sink that is no longer used. Calls with a sink must not overlap.
+func (d *Delivery) Restart(fresh sinks.Sink, o *drain.Options) error {
+	unused := fresh
+	defer func() {
+		if fresh == nil {
+			return
+		}
+		if err := unused.Close(); err != nil {
+			d.Log.Warn("cannot close the previous sink", "error", err)
+		}
+	}()
+	before := d.State()
+	if err := cmp.Or(o, &before.options).Check(); err != nil {
+		return err
+	}
+	r := restart{sink: fresh, options: o, result: make(chan error, 1)}
+	defer d.spec.Host.Turns.Join().Wait()
+	select {
+	case d.restarts <- r:
+		unused = before.Sink
+		return <-r.result
+	case <-d.stopped:
+		return ErrDrainLost
+	}
+}
+
+// State returns the present state. It does no I/O.
+func (d *Delivery) State() State {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.state
+}
+
+// Discard calls Discard on the current drain, and gives up if that stops.
+func (d *Delivery) Discard(ctx context.Context, cause tally.Kind, keepBytes int64) (uint64, error) {
+	current := d.State()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(current.running, cancel)()
+	return d.account.Discard(cause, func() (uint64, error) { return current.drain.Discard(ctx, keepBytes) })
+}
+
+// Pause pauses or resumes the drain. A held drain does not resume.
+func (d *Delivery) Pause(yes bool) { d.changePause(func() { d.paused = yes }) }
+
+// IsPaused returns what Pause was given last.
+func (d *Delivery) IsPaused() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.paused
+}
+
+func (d *Delivery) isPausedLocked() bool {
+	for _, h := range d.holds {
+		if !h.sendsLetters {
+			return true
+		}
+	}
+	return d.paused || d.spec.Held
+}
+
+// changePause calls change with the lock held, and then pauses or resumes the drain.
+func (d *Delivery) changePause(change func()) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	wasPaused := d.isPausedLocked()
+	change()
+	heldLog := d.holdsLog.Swap(len(d.holds) > 0)
+	endsHold := heldLog && len(d.holds) == 0
+	switch isPaused := d.isPausedLocked(); {
+	case isPaused == wasPaused && !endsHold:
+	case isPaused:
+		d.state.drain.Pause()
+	default:
+		d.state.TryingSince = time.Now()
+		d.state.drain.Resume()
+	}
+}

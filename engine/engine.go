@@ -1,0 +1,267 @@
+// Package engine runs a data directory: the write-ahead log (WAL), and for each sink a dead-letter queue (DLQ), an
+// account and a drain. The daemon adds sources, reloads and the status. Package spool is the case with one sink.
+package engine
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/engine/fanout"
+	"github.com/weir-agent/weir/engine/internal/observe"
+	"github.com/weir-agent/weir/engine/sinkplan"
+	"github.com/weir-agent/weir/engine/tracking"
+	"github.com/weir-agent/weir/internal/base/hidden"
+	"github.com/weir-agent/weir/internal/base/stages"
+	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/delivery/host"
+	"github.com/weir-agent/weir/internal/delivery/threshold"
+	"github.com/weir-agent/weir/internal/storage/quarantine"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
+)
+
+// Options configures an Engine.
+type Options struct {
+	// WAL gets its FS and OtherBytes from Open. Of its Observer, only Skipping, Synced and RetainedLost are used.
+	// Its Codec and its Rand also serve the DLQs.
+	WAL        wab.Options
+	QueueBytes int64  // the limit of each DLQ
+	Path       string // of a real directory, to refuse DLQs that other users can change
+	// Sinks returns at least one sink. It may read and write the directory, which is locked by then, and call the
+	// engine's methods in wal.go.
+	Sinks func(*Engine) ([]Sink, error)
+	// LimitsChanged, unless it is nil, is called whenever the WAL may have a new size limit.
+	LimitsChanged func()
+	Thresholds    *threshold.Set // nil, except in tests
+	Turns         turn.Scheduler // likewise
+	// Log is rate-limited. Unlimited is for lines that must not be left out.
+	Log, Unlimited *slog.Logger
+}
+
+// Sink describes a destination.
+type Sink struct {
+	Name    string
+	Cursor  string // its name, or datadir.LogCursor if it is the only sink; the plan may choose the other
+	Sources record.SourceSet
+	Held    bool  // it stays paused, and the former sinks keep their records
+	Labels  []any // for its log output
+	// Target and OrderKey are as in sinkplan.Configured.
+	Target, OrderKey string
+	// BacklogLimit, unless it is nil, returns the size at which the sink's backlog refuses pushes or drops records, or 0.
+	BacklogLimit func() int64
+	// Open returns the sink, which the engine then owns. The engine sets SourceSet and Observer in the options.
+	Open func(*Delivery) (sinks.Sink, drain.Options, error)
+	// Host goes to each drain of the sink. The engine sets its Copies, Thresholds and Turns.
+	Host host.Options
+}
+
+// Engine is an open data directory. It is safe for concurrent use, and its exported fields do not change.
+type Engine struct {
+	Deliveries []*Delivery   // in the order of Options.Sinks
+	Watch      *stages.Watch // finds stalls during Run; the caller adds its sources
+
+	data      watchedFS
+	wal       *wab.Log
+	opts      Options
+	consumers *fanout.Group // the cursors other than the WAL's own
+	damage    account.Damage
+	tracker   tracking.Tracker
+	isHeld    bool            // a sink is
+	roster    sinkplan.Roster // as of Open
+
+	mu      sync.Mutex     // never held during I/O
+	removed []RemovedQueue // guarded by mu
+
+	migrating  sync.Mutex // held while records go from one DLQ to another, or a DLQ is read again
+	unread     unreadQueues
+	unmigrated error
+
+	limiting sync.Mutex // calls of wab.Log.SetLimits must not overlap
+	maxBytes int64      // guarded by limiting
+	minFree  atomic.Int64
+
+	startedNearlyFull bool
+
+	reclaims     chan struct{} // capacity 1
+	hasReclaimed atomic.Bool
+	done         chan struct{}
+}
+
+// Open starts an engine on data, which the caller closes after the engine. The WAL then accepts records, and Run
+// delivers them. A crash at any step leaves a directory on which all steps can be repeated:
+//
+//  1. Read the cursors, before recovery moves them.
+//  2. Lock the directory, and recover the WAL.
+//  3. Ask for the sinks, make the plan for them, and give each the cursor and the DLQ that it continues.
+//  4. Open each sink's DLQ, account and drain.
+//  5. End the accounts of the sinks that are gone.
+//  6. Migrate records between the DLQs. They are older than those in the WAL, so no drain runs yet.
+//  7. Backfill the sinks that keep an order, and hold those that still lack earlier records.
+func Open(data vfs.FS, o Options) (*Engine, error) {
+	e := &Engine{Watch: new(stages.Watch), opts: o, reclaims: make(chan struct{}, 1), done: make(chan struct{})}
+	e.data = watchDisk(data, e.Watch)
+	e.unread = unreadQueues{
+		unopened: map[string]error{}, locked: map[string]lockedQueue{},
+		deadline: time.Now().Add(cmp.Or(o.WAL.ReadTimeout, wab.Defaults().ReadTimeout)),
+	}
+	stored := readCursors(data)
+	if err := e.openWAL(); err != nil {
+		return nil, err
+	}
+	if err := e.openSinks(stored); err != nil {
+		return nil, errors.Join(err, e.Close())
+	}
+	e.watchStages()
+	return e, nil
+}
+
+// readCursors tries twice, because the start replaces the cursors and so is the last chance to read them. Whoever opens
+// a cursor reports a lasting error.
+func readCursors(data vfs.FS) (stored sinkplan.Stored) {
+	if stored.ReadCursors(data) != nil {
+		_ = stored.ReadCursors(data) // IsPartial says that it has failed again
+	}
+	return stored
+}
+
+// FS returns the data directory. Watch finds the calls to it that hang.
+func (e *Engine) FS() vfs.FS { return e.data }
+
+func (e *Engine) openWAL() (err error) {
+	o, caller := e.opts.WAL, e.opts.WAL.Observer
+	e.maxBytes = o.MaxBytes
+	e.minFree.Store(o.MinFreeBytes)
+	o.FS = e.data
+	o.OtherBytes = datadir.LetterBytes(e.data)
+	o.Observer = observe.WAL(e.opts.Log, e.opts.Unlimited, &e.damage)
+	o.Observer.RetainedLost = caller.RetainedLost
+	o.Observer.Synced = caller.Synced
+	if caller.Skipping != nil {
+		o.Observer.Skipping = func(shard int, d segfile.Damage) {
+			caller.Skipping(shard, d)
+			e.damage.Skipping(shard, d)
+		}
+	}
+	hidden.Set(&o, e.opts.Turns)
+	if e.wal, err = wab.Open("", o); err != nil {
+		return err
+	}
+	e.startedNearlyFull = e.isNearlyFull()
+	return nil
+}
+
+func (e *Engine) openSinks(stored sinkplan.Stored) error {
+	all, err := e.opts.Sinks(e)
+	if err != nil {
+		return err
+	}
+	e.isHeld = slices.ContainsFunc(all, func(s Sink) bool { return s.Held })
+	if err := stored.ReadNames(e.data); err != nil {
+		return err
+	}
+	var configured []sinkplan.Configured
+	for _, s := range all {
+		configured = append(configured, sinkplan.Configured{
+			Name: s.Name, IsOnly: s.Cursor == datadir.LogCursor, Sources: s.Sources, Target: s.Target,
+			OrderKey: s.OrderKey, IsHeld: s.Held,
+		})
+	}
+	plan, err := e.changeSinks(stored, configured)
+	if err != nil {
+		return err
+	}
+	reports, _ := quarantine.List(e.data) // the WAL has just read them
+	e.damage.Recall(reports)
+	for i, s := range all {
+		if err := e.openDelivery(s, plan.Sinks[i], &stored); err != nil {
+			return err
+		}
+	}
+	e.damage.Started()
+	e.closeRemovedAccounts(&plan)
+	e.migrateRerouted()
+	e.openRemoved(plan.RemovedQueues)
+	e.updateHolds(context.Background())
+	return nil
+}
+
+func (e *Engine) openDelivery(s Sink, plan sinkplan.Sink, stored *sinkplan.Stored) error {
+	queue, err := e.openQueue(s.Name)
+	if err != nil {
+		return err
+	}
+	copies := e.tracker.AddSink(s.Sources, queue.Letters)
+	o := account.Options{
+		Data: e.data, Codec: e.opts.WAL.Codec, Log: e.wal, Damage: &e.damage, Sources: s.Sources, Letters: queue.Letters,
+		Former: plan.Former, FormerIsPartial: stored.IsPartial, Runs: stored.Runs(),
+		Counted: copies.Counted, Thresholds: e.opts.Thresholds,
+	}
+	for i, shard := range e.wal.Shards() {
+		o.Cursors = append(o.Cursors, shard)
+		if plan.Cursor != datadir.LogCursor {
+			o.Cursors[i] = e.consumers.Consumers(plan.Cursor)[i]
+		}
+	}
+	s.Host.Thresholds = e.opts.Thresholds
+	s.Host.Turns = e.opts.Turns
+	s.Host.Copies = copies
+	d := &Delivery{Queue: queue, account: account.Open(o), Log: e.opts.Log.With(s.Labels...), spec: s, plan: plan}
+	d.copies = copies
+	d.spec.Host.HoldsLog = d.holdsLog.Load
+	e.Deliveries = append(e.Deliveries, d)
+	return d.open(e.opts.Unlimited.With(s.Labels...))
+}
+
+// Run delivers records and maintains the directory until ctx is done, or until a drain fails with ErrDrainLost. It
+// returns once the drains have stopped. It may be called only once.
+func (e *Engine) Run(ctx context.Context) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	go e.maintain(ctx, e.opts.Turns.Join())
+	errs := make([]error, len(e.Deliveries))
+	var drains sync.WaitGroup
+	for i, d := range e.Deliveries {
+		e.opts.Turns.Go(&drains, func(own turn.Turn) {
+			errs[i] = d.run(ctx, own)
+			stop()
+		})
+	}
+	drains.Wait()
+	return errors.Join(errs...)
+}
+
+// Done is closed once the maintenance has ended. Run does not wait for that, because a read may hang.
+func (e *Engine) Done() <-chan struct{} { return e.done }
+
+// Close stores the cursors, and closes the WAL, the DLQs and the sinks. It may be called only once.
+func (e *Engine) Close() (err error) {
+	for _, d := range e.Deliveries { // an account is stored with its cursors, so these are closed later
+		err = errors.Join(err, d.Letters.Close())
+		d.account.Close()
+	}
+	if e.consumers != nil {
+		err = errors.Join(err, e.consumers.Close())
+	}
+	err = errors.Join(err, e.wal.Close())
+	for _, d := range e.Deliveries {
+		if sink := d.State().Sink; sink != nil {
+			err = errors.Join(err, sink.Close())
+		}
+	}
+	for _, q := range e.Removed() {
+		err = errors.Join(err, q.Letters.Close())
+	}
+	return err
+}

@@ -1,0 +1,211 @@
+package handoff
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/internal/storage/tally"
+)
+
+// This file has the life of a copier's backlogs: how one begins, is continued after a restart, is retired and ends.
+
+// ownBacklog is a backlog that this data directory has written.
+type ownBacklog struct {
+	name   backlogName
+	marker marker
+	lease  *lease
+	// needsListing is true if the folder may differ from what the copier knows, because it has not held the lease.
+	needsListing bool
+	// hasStrays is true if the folder has objects that the copier cannot account for, and so must never delete.
+	hasStrays bool
+}
+
+// ownObject is an object of an own backlog.
+type ownObject struct {
+	backlog *ownBacklog
+	name    objectName
+	// claim has the positions of those of its records that are neither finished nor in a later object. It may also have
+	// positions of records that the sink does not take.
+	claim tally.Ranges
+	// reused has the positions at which it has a letter of another data directory, and lacks the log's later record.
+	reused tally.Ranges
+	keyID  uint32
+
+	// body is nil once the object is stored. isSent says that it may be stored nevertheless.
+	body   []byte
+	isSent bool
+	// replaces is the object that this one takes records from. It is nil once this one is stored.
+	replaces *ownObject
+
+	createdAt time.Time
+	// hasFinished is true if it may have records that its claim lacks.
+	hasFinished bool
+	// isUnverified is true for an object that a listing has shown. Its claim is inferred from its name.
+	isUnverified bool
+	// replacedInLook is the number of the last look after which a replacement was begun, or has proved impossible.
+	replacedInLook uint64
+	// isDisowned is true if the disk may have lost some of its records. Its claim then stays as it is.
+	isDisowned bool
+	isGone     bool
+}
+
+func (o *ownObject) isStored() bool { return o.body == nil }
+
+// continueMarked continues the backlogs that earlier runs have left for the sink, and returns the other markers.
+//
+// New objects go into the newest backlog that has the sink's present name, type and sources. The objects of any other
+// backlog move there, as after a rename.
+func (c *copier) continueMarked(markers []marker) (others []marker) {
+	names := append([]string{c.sink.ID.Name}, c.engine.FormerNames(c.sink.ID.Name)...)
+	sources := bitsOf(c.sink.Sources)
+	for _, m := range markers {
+		of, _ := m.backlog.sink()
+		isOfSink := slices.Contains(names, of.Name) && c.engine.PresentName(of.Name) == c.sink.ID.Name
+		if !isOfSink || !m.hasOnly(sources) {
+			others = append(others, m)
+			continue
+		}
+		b := c.addBacklog(m)
+		b.needsListing = true
+		if of == c.sink.ID && m.sources.Cmp(sources) == 0 {
+			c.current = b
+		}
+	}
+	c.publish()
+	return others
+}
+
+func (c *copier) addBacklog(m marker) *ownBacklog {
+	b := &ownBacklog{name: m.backlog, marker: m, lease: c.newLease(m.backlog, c.wake)}
+	c.backlogs = append(c.backlogs, b)
+	c.directory.own(b.name)
+	return b
+}
+
+// currentBacklog returns the backlog for new objects, and begins one if there is none.
+func (c *copier) currentBacklog() *ownBacklog {
+	if c.current != nil {
+		return c.current
+	}
+	c.current = c.addBacklog(marker{backlog: newBacklogName(c.sink.ID), sources: bitsOf(c.sink.Sources)})
+	if err := c.current.marker.write(c.engine.FS()); err != nil {
+		c.log.Warn("cannot note the backlog's name in the data directory; after a restart, it may be delivered twice",
+			"backlog", string(c.current.name), "error", err)
+	}
+	return c.current
+}
+
+// noteStrays leaves some objects of a backlog to be adopted, by this weir or another. No weir adopts a backlog that has
+// a lease, so the copier first moves its other objects to a new backlog.
+func (c *copier) noteStrays(b *ownBacklog, why string) {
+	if b.hasStrays {
+		return
+	}
+	b.hasStrays = true
+	c.unlimited.Warn("some objects in the bucket will be delivered from there, which may cause duplicates",
+		"sink", c.sink.ID.Name, "backlog", string(b.name), "reason", why)
+	c.retire(b)
+	// What this run has seen of the loss may be forgotten by the next, which must therefore not continue the backlog.
+	_ = b.marker.remove(c.engine.FS())
+}
+
+// retire gives a backlog no further objects.
+func (c *copier) retire(b *ownBacklog) {
+	if c.current == b {
+		c.current = nil
+	}
+}
+
+// secureBacklogs takes each lease that the copier needs and lacks. An owner takes its lease without a condition,
+// because it will deliver its records in any case, so an adopter should yield.
+func (c *copier) secureBacklogs(ctx context.Context) error {
+	for _, b := range c.backlogs {
+		if !b.lease.isHeld.Load() {
+			b.needsListing = b.needsListing || c.hasObject(b, (*ownObject).isStored)
+			isNeeded := b.needsListing || c.hasObject(b, func(o *ownObject) bool { return len(o.claim) > 0 })
+			if !isNeeded {
+				continue
+			}
+			if err := b.lease.take(ctx, Condition{}); err != nil {
+				return err
+			}
+		}
+		if b.needsListing {
+			if err := c.reconcile(ctx, b); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *copier) hasObject(b *ownBacklog, matches func(*ownObject) bool) bool {
+	return slices.ContainsFunc(c.objects, func(o *ownObject) bool { return o.backlog == b && matches(o) })
+}
+
+// reconcile compares the folder of a backlog with the objects that the copier knows. An earlier run, an adopter, or a
+// weir on a copy of this data directory may have changed it.
+func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
+	entries, isCut, err := c.client.list(ctx, b.name.folder())
+	if err != nil {
+		return err
+	}
+	unknown := map[objectName]bool{}
+	for _, e := range entries {
+		if name, ok := parseObjectName(e.Name); ok {
+			unknown[name] = true
+		}
+	}
+	for _, o := range c.objects {
+		if o.backlog != b {
+			continue
+		}
+		// Nothing proves that an adopter has delivered a missing object, so its records are copied again.
+		o.isGone = o.isStored() && !unknown[o.name] && !isCut
+		delete(unknown, o.name)
+	}
+	c.dropGone()
+	hasStrays := isCut
+	sources := slices.DeleteFunc(slices.Clone(c.sink.Sources), b.marker.lacks)
+	for name := range unknown {
+		copied := account.Copied{
+			Shard: name.shard, Run: name.run, Range: name.positions(), Records: name.records, Sources: sources,
+		}
+		if !c.waiting.AccountsFor(copied) {
+			hasStrays = true
+			continue
+		}
+		claim := tally.Ranges{name.positions()}.Without(c.views[name.shard].Finished)
+		c.objects = append(c.objects, &ownObject{
+			backlog: b, name: name, claim: claim, hasFinished: true, isUnverified: true, keyID: c.codec.keyID(),
+		})
+	}
+	b.needsListing = false
+	c.coverOnlyClaims()
+	if hasStrays {
+		c.noteStrays(b, "the data directory lacks their records, as after a restore, a copy or damage")
+	}
+	return nil
+}
+
+// releaseEmpty gives up each backlog that has no object left that the copier knows.
+func (c *copier) releaseEmpty(ctx context.Context) error {
+	for _, b := range slices.Clone(c.backlogs) {
+		if b.needsListing || c.hasObject(b, func(*ownObject) bool { return true }) {
+			continue
+		}
+		if err := b.lease.release(ctx); err != nil {
+			return err
+		}
+		c.retire(b)
+		_ = b.marker.remove(c.engine.FS()) // The next start would only list the backlog again.
+		c.backlogs = slices.DeleteFunc(c.backlogs, func(other *ownBacklog) bool { return other == b })
+		c.directory.leave(b.name, emptied)
+		if b.hasStrays {
+			c.directory.expectMore()
+		}
+	}
+	return nil
+}

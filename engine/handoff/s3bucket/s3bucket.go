@@ -1,0 +1,236 @@
+//go:build !nos3
+
+package s3bucket
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awsmiddleware "github.com/aws/aws-sdk-go-v2/aws/middleware"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
+	"github.com/weir-agent/weir/engine/handoff"
+	"github.com/weir-agent/weir/internal/system/s3client"
+	"github.com/weir-agent/weir/sinks/setup"
+)
+
+const (
+	connectTimeout = 5 * time.Second
+	// maxResponseBytes is enough for a page of a thousand names of the greatest length, each of them percent-encoded.
+	maxResponseBytes = 8 << 20
+	// leastResponseBytes leaves room for the text of an error.
+	leastResponseBytes = 64 << 10
+)
+
+var (
+	errNoETag = errors.New("the response has no ETag: this is not an S3 server")
+	errNoList = errors.New("the response is not a listing: this is not an S3 server")
+)
+
+// bucket implements handoff.Bucket.
+type bucket struct {
+	opts  Options
+	conns *setup.Conns
+
+	mu sync.Mutex
+	// current is nil if the next request must read the AWS configuration.
+	current *s3client.Client
+}
+
+// New returns a bucket, and a function that closes its connections. It does no I/O, so that neither the server nor the
+// credentials can delay or prevent a start.
+func New(o Options) (_ handoff.Bucket, release func(), _ error) {
+	b := &bucket{opts: o, conns: setup.NewConns(connectTimeout)}
+	return b, b.conns.Close, nil
+}
+
+// call makes one request.
+func (b *bucket) call(ctx context.Context, request func(*s3.Client) error) error {
+	c, err := b.client(ctx)
+	if err != nil {
+		return err
+	}
+	credentials, err := c.Credentials.Retrieve(ctx)
+	if err != nil {
+		b.forget(c)
+		return fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give weir a role: %w", err)
+	}
+	err = request(c.API)
+	if err == nil {
+		return nil
+	}
+	failed := explain(err, c.Region, credentials)
+	if failed.status == http.StatusForbidden || failed.status == http.StatusBadRequest {
+		b.forget(c) // The profile may have newer credentials.
+	}
+	return failed
+}
+
+func (b *bucket) client(ctx context.Context) (*s3client.Client, error) {
+	b.mu.Lock()
+	current := b.current
+	b.mu.Unlock()
+	if current != nil {
+		return current, nil
+	}
+	fresh, err := s3client.New(ctx, s3client.Options{
+		Endpoint: b.opts.Endpoint, Region: b.opts.Region, PathStyle: b.opts.PathStyle,
+		Dial: b.conns.Dial, HandshakeTimeout: connectTimeout, MaxResponseBytes: maxResponseBytes,
+	})
+	if errors.Is(err, s3client.ErrNoRegion) {
+		return nil, errors.New("no region: add ?region=NAME to handoff.url, or set AWS_REGION")
+	}
+	if err != nil {
+		return nil, err
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.current = cmp.Or(b.current, &fresh)
+	return b.current, nil
+}
+
+func (b *bucket) forget(c *s3client.Client) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.current == c {
+		b.current = nil
+		c.Transport.CloseIdleConnections()
+	}
+}
+
+// Put implements handoff.Bucket. S3 answers a false condition with 412, a concurrent write with 409, and If-Match for a
+// deleted object with 404. A server that does not implement conditions gets the object without one.
+func (b *bucket) Put(ctx context.Context, name string, data []byte, c handoff.Condition) (tag string, err error) {
+	in := &s3.PutObjectInput{Bucket: &b.opts.Bucket, Key: aws.String(b.opts.Prefix + name), Body: bytes.NewReader(data)}
+	if c.IsAbsent {
+		in.IfNoneMatch = aws.String("*")
+	} else if c.HasTag != "" {
+		in.IfMatch = &c.HasTag
+	}
+	err = b.call(ctx, func(api *s3.Client) error {
+		out, err := api.PutObject(ctx, in)
+		if err != nil {
+			return err
+		}
+		tag = aws.ToString(out.ETag)
+		if tag == "" {
+			return errNoETag
+		}
+		return nil
+	})
+	failed, _ := errors.AsType[*failure](err)
+	if failed == nil || c == (handoff.Condition{}) {
+		return tag, err
+	}
+	switch {
+	case failed.status == http.StatusPreconditionFailed, failed.status == http.StatusConflict, failed.isMissingObject():
+		return "", handoff.ErrChanged
+	case failed.status == http.StatusNotImplemented:
+		return b.Put(ctx, name, data, handoff.Condition{})
+	}
+	return "", err
+}
+
+// Get implements handoff.Bucket.
+func (b *bucket) Get(ctx context.Context, name string, maxBytes int64) (data []byte, tag string, err error) {
+	in := &s3.GetObjectInput{Bucket: &b.opts.Bucket, Key: aws.String(b.opts.Prefix + name)}
+	err = b.call(ctx, func(api *s3.Client) error {
+		out, err := api.GetObject(s3client.WithMaxResponseBytes(ctx, max(maxBytes, leastResponseBytes)), in)
+		if err != nil {
+			return err
+		}
+		defer out.Body.Close()
+		tag = aws.ToString(out.ETag)
+		data, err = io.ReadAll(io.LimitReader(out.Body, maxBytes))
+		return err
+	})
+	failed, _ := errors.AsType[*failure](err)
+	switch {
+	case failed == nil:
+		return data, tag, err
+	case failed.isMissingObject():
+		return nil, "", handoff.ErrMissing
+	case failed.code == "AccessDenied" || failed.code == "InvalidObjectState":
+		return nil, "", fmt.Errorf("%w: %w", handoff.ErrDenied, err)
+	}
+	return nil, "", err
+}
+
+// Delete implements handoff.Bucket.
+func (b *bucket) Delete(ctx context.Context, name string) error {
+	in := &s3.DeleteObjectInput{Bucket: &b.opts.Bucket, Key: aws.String(b.opts.Prefix + name)}
+	err := b.call(ctx, func(api *s3.Client) error {
+		_, err := api.DeleteObject(ctx, in)
+		return err
+	})
+	if failed, ok := errors.AsType[*failure](err); ok && failed.isMissingObject() {
+		return nil
+	}
+	return err
+}
+
+// List implements handoff.Bucket. It asks for encoded names, because one with a control character would otherwise make
+// the whole page invalid XML.
+func (b *bucket) List(ctx context.Context, folder, token string) (page handoff.Page, err error) {
+	prefix := b.opts.Prefix + folder
+	in := &s3.ListObjectsV2Input{
+		Bucket: &b.opts.Bucket, Prefix: &prefix, Delimiter: aws.String("/"), EncodingType: types.EncodingTypeUrl,
+	}
+	if token != "" {
+		in.ContinuationToken = &token
+	}
+	err = b.call(ctx, func(api *s3.Client) error {
+		out, err := api.ListObjectsV2(ctx, in)
+		if err == nil {
+			page, err = pageOf(out, prefix)
+		}
+		return err
+	})
+	return page, err
+}
+
+// pageOf converts a response. A page may have few entries or none, and still not be the last.
+func pageOf(out *s3.ListObjectsV2Output, prefix string) (page handoff.Page, err error) {
+	if out.IsTruncated == nil && out.KeyCount == nil && out.Name == nil {
+		return page, errNoList
+	}
+	if aws.ToBool(out.IsTruncated) {
+		page.Next = aws.ToString(out.NextContinuationToken)
+		if page.Next == "" {
+			return page, errors.New("the listing is truncated, and the server does not say how it continues")
+		}
+	}
+	add := func(key *string, e handoff.Entry) {
+		name := aws.ToString(key)
+		if decoded, err := url.QueryUnescape(name); err == nil && out.EncodingType == types.EncodingTypeUrl {
+			name = decoded
+		}
+		e.Name = strings.TrimPrefix(name, prefix)
+		if e.Name != "" { // Some tools store an empty object for the folder itself.
+			page.Entries = append(page.Entries, e)
+		}
+	}
+	serverTime, hasServerTime := awsmiddleware.GetServerTime(out.ResultMetadata)
+	for _, o := range out.Contents {
+		e := handoff.Entry{Tag: aws.ToString(o.ETag), Bytes: aws.ToInt64(o.Size)}
+		if hasServerTime && o.LastModified != nil { // Otherwise the caller has to watch the object.
+			e.Age = serverTime.Sub(*o.LastModified)
+		}
+		add(o.Key, e)
+	}
+	for _, p := range out.CommonPrefixes {
+		add(p.Prefix, handoff.Entry{})
+	}
+	return page, nil
+}

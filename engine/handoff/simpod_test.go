@@ -1,0 +1,321 @@
+package handoff
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine"
+	"github.com/weir-agent/weir/engine/tracking"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/test/vfstest"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+const (
+	simInterval = 2 * time.Second
+	simStopTime = 9 * time.Second
+	simShards   = 2
+	orderKeys   = 4
+)
+
+// The sources of a pod. Each sink has one for adopted records after these.
+const (
+	ofProducer record.Source = iota
+	ofOutbox
+	ofFirstAdoption
+)
+
+var errKilled = errors.New("the pod was killed")
+
+// volume is a data directory, which may outlive a pod.
+type volume struct {
+	host string
+	disk *vfstest.Disk
+	// pushed has the records that were acked on it.
+	pushed []*pushed
+	// isDisordered is set once it has been damaged or copied, after which its records may arrive in any order.
+	isDisordered bool
+}
+
+// pod is one run of an engine and its hand-off, wired as the daemon does it.
+type pod struct {
+	w       *world
+	volume  *volume
+	engine  *engine.Engine
+	handoff *Handoff
+	outbox  *tracking.Source
+
+	stopEngine func()
+	log        logBuffer
+
+	// Guarded by w.mu:
+	keys     [][]byte
+	thawed   chan struct{} // nil unless it is frozen
+	isKilled bool
+	// runningSince is when it started or thawed.
+	runningSince time.Time
+}
+
+// podOptions has what may differ between pods. The zero value is a pod like the others of its world.
+type podOptions struct {
+	volume     *volume
+	keys       [][]byte
+	sinkType   string
+	queueBytes int64
+}
+
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}
+
+func (w *world) start() *pod { return w.startWith(podOptions{keys: w.keys}) }
+
+func (w *world) restart(v *volume) *pod { return w.startWith(podOptions{volume: v, keys: w.keys}) }
+
+func (w *world) startWith(o podOptions) *pod {
+	if o.volume == nil {
+		o.volume = &volume{host: fmt.Sprint("pod-", len(w.started)), disk: vfstest.NewDisk()}
+	}
+	p := &pod{w: w, volume: o.volume, keys: o.keys, runningSince: time.Now()}
+	log := slog.New(slog.NewTextHandler(&p.log, nil))
+	codec, err := segment.NewCodec(false, o.keys...)
+	w.must(err)
+	routes := []opening.Route{{Source: "socket", Form: opening.Payload}, {Source: "outbox", Form: opening.Payload}}
+	for _, e := range w.endpoints {
+		routes = append(routes, opening.Route{Source: "handoff:" + e.name, Form: opening.Forwarded})
+	}
+	var table *opening.Table
+	p.engine, err = engine.Open(p.volume.disk, engine.Options{
+		WAL: wab.Options{
+			Shards: simShards, SegmentBytes: w.segmentBytes, MaxBytes: 1 << 30, Sources: true, Codec: codec,
+		},
+		QueueBytes: cmp.Or(o.queueBytes, 1<<30), Thresholds: w.thresholds, Log: log, Unlimited: log,
+		Sinks: func(e *engine.Engine) ([]engine.Sink, error) {
+			table = opening.NewTable(e.Instance(), routes).OnHost(p.volume.host)
+			return p.describeSinks(table), nil
+		},
+	})
+	w.must(err)
+	options := Options{
+		Bucket: connection{w, p}, Host: p.volume.host, Interval: simInterval, Engine: p.engine, Records: table,
+		Keys: p.currentKeys, Log: log, Unlimited: log,
+	}
+	for i, e := range w.endpoints {
+		options.Sinks = append(options.Sinks, Sink{
+			ID: SinkID{Name: e.name, Type: cmp.Or(o.sinkType, "http")}, Delivery: p.engine.Deliveries[i],
+			Sources: []record.Source{ofProducer, ofOutbox}, Adopted: ofFirstAdoption + record.Source(i),
+		})
+	}
+	p.outbox = p.engine.Track(tracking.Options{Source: ofOutbox})
+	p.handoff = New(options)
+	ctx, cancel := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_ = p.engine.Run(ctx) // It fails after a kill.
+		<-p.engine.Done()
+	}()
+	p.stopEngine = func() {
+		cancel()
+		<-ended
+	}
+	p.handoff.Start()
+	w.started = append(w.started, p)
+	w.pods = append(w.pods, p)
+	w.note("%s starts", p.volume.host)
+	return p
+}
+
+func (p *pod) describeSinks(table *opening.Table) (all []engine.Sink) {
+	for i, e := range p.w.endpoints {
+		open := func(*engine.Delivery) (sinks.Sink, drain.Options, error) {
+			o := drain.Options{
+				OrderKey: p.w.orderKey, SpillBusyKeys: true, BackoffMax: 5 * time.Second, StopTimeout: 5 * time.Second,
+				BatchRecords: p.w.batchRecords, OpenRecord: table.ForFields(), FirstStored: table.FirstStored(),
+			}
+			return table.Wrap(endpointSink{e, p}), o, nil
+		}
+		all = append(all, engine.Sink{
+			Name: e.name, Cursor: e.name, OrderKey: p.w.orderKey, Open: open,
+			Sources: record.SetOf(ofProducer, ofOutbox, ofFirstAdoption+record.Source(i)),
+		})
+	}
+	return all
+}
+
+func (p *pod) currentKeys() [][]byte {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	return p.keys
+}
+
+func (p *pod) status() *Status { return p.handoff.Status() }
+
+// push stores n records, which take turns among the order keys. A key keeps to one shard, as a producer does.
+func (p *pod) push(n int) *pod {
+	for range n {
+		key := len(p.volume.pushed) % orderKeys
+		p.pushOne(key, false)
+	}
+	return p
+}
+
+// pushRejected stores a record that the endpoints reject, for as long as they reject any.
+func (p *pod) pushRejected() { p.pushOne(orderKeys, true) }
+
+func (p *pod) pushOne(key int, isRejected bool) {
+	w := p.w
+	w.mu.Lock()
+	r := &pushed{
+		volume: p.volume, number: len(w.records), key: key, isRejected: isRejected, ackedAt: time.Now(),
+		fates: make([]fate, len(w.endpoints)),
+	}
+	r.payload = fmt.Sprintf(`{"key":"k%d","n":%d,"text":"confidential %s"}`, key, r.number, w.padding)
+	w.records[r.payload] = r
+	w.mu.Unlock()
+	ticket, err := p.engine.Writable()[key%simShards].AppendFrom(ofProducer, w.durability, []byte(r.payload))
+	w.must(err)
+	w.must(ticket.Wait())
+	address, index := ticket.Coordinate(0)
+	w.locked(func() { r.ackedID = record.ComputeID(address, index, []byte(r.payload)) })
+	p.volume.pushed = append(p.volume.pushed, r)
+}
+
+// requeueDead requeues the dead letters of the first sink.
+func (p *pod) requeueDead() {
+	letters := p.engine.Deliveries[0].Letters
+	var ids []record.ID
+	for letter, err := range letters.InLogOrder(deadletter.Dead) {
+		p.w.must(err)
+		ids = append(ids, letter.ID)
+	}
+	_, err := letters.Requeue(context.Background(), ids...)
+	p.w.must(err)
+}
+
+// freeze makes the pod's calls to the bucket and the endpoints wait, whatever their deadlines.
+func (p *pod) freeze() {
+	p.w.note("%s is frozen", p.volume.host)
+	p.w.locked(func() {
+		if p.thawed == nil {
+			p.thawed = make(chan struct{})
+		}
+	})
+}
+
+func (p *pod) thaw() {
+	p.w.locked(func() {
+		if p.thawed != nil {
+			close(p.thawed)
+			p.thawed = nil
+			p.runningSince = time.Now()
+		}
+	})
+}
+
+func (p *pod) isFrozen() (yes bool) {
+	p.w.locked(func() { yes = p.thawed != nil })
+	return yes
+}
+
+// awaitThaw returns an error if the pod is dead.
+func (p *pod) awaitThaw() (err error) {
+	var thawed chan struct{}
+	p.w.locked(func() { thawed = p.thawed })
+	if thawed != nil {
+		<-thawed
+	}
+	p.w.locked(func() {
+		if p.isKilled {
+			err = errKilled
+		}
+	})
+	return err
+}
+
+// stop ends the pod as SIGTERM does, and checks the guarantee.
+func (p *pod) stop() []Result {
+	p.thaw()
+	p.w.note("%s stops", p.volume.host)
+	began := time.Now()
+	p.handoff.EndAdoption()
+	p.stopEngine()
+	ctx, cancel := context.WithDeadline(context.Background(), began.Add(simStopTime))
+	defer cancel()
+	results := p.handoff.Stop(ctx)
+	p.w.checkStop(p, results, began)
+	p.w.locked(func() { p.isKilled = true })
+	p.w.must(p.engine.Close())
+	p.w.remove(p)
+	return results
+}
+
+// kill ends the pod as SIGKILL does, and checks the guarantee. It takes no time.
+func (p *pod) kill() {
+	p.w.note("%s is killed", p.volume.host)
+	p.w.checkKill(p)
+	p.w.locked(func() { p.isKilled = true })
+	p.volume.disk = p.volume.disk.Kill()
+	p.thaw()
+	p.w.remove(p)
+	p.w.background.Go(func() {
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		p.handoff.Stop(ctx)
+		p.stopEngine()
+		_ = p.engine.Close() // Its disk is gone.
+	})
+}
+
+// endpointSink is a pod's sink for an endpoint.
+type endpointSink struct {
+	endpoint *endpoint
+	pod      *pod
+}
+
+func (s endpointSink) Close() error { return nil }
+
+func (s endpointSink) Abilities() sinks.Abilities {
+	return sinks.Abilities{OneByOne: s.pod.w.orderKey != ""}
+}
+
+func (s endpointSink) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome {
+	w := s.pod.w
+	unreachable := sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Retry, Reason: "connection refused"})
+	if s.pod.awaitThaw() != nil {
+		return unreachable
+	}
+	w.mu.Lock()
+	latency := s.endpoint.latency
+	outcomes := unreachable
+	if !s.endpoint.isDown {
+		outcomes = w.receiveLocked(s.endpoint, b)
+	}
+	w.mu.Unlock()
+	time.Sleep(latency)
+	return outcomes
+}

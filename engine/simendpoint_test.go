@@ -1,0 +1,152 @@
+package engine_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/drain"
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/internal/test/vfstest"
+	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// event is a record that a history has pushed.
+type event struct {
+	number  int
+	key     int // it decides the source and the shard
+	payload []byte
+	id      record.ID // zero unless it was acked
+	// mayBeLate means that the manual lets later records of its key pass it.
+	mayBeLate bool
+	// wasRequeued means that a DLQ has had it as a requeued letter, which a successor without an order gets again.
+	wasRequeued bool
+	// faultsBefore is the number of faults that had ended when it was pushed.
+	faultsBefore int
+	// copy is set if the relay has stored the event, as a copy of a row.
+	copy *rowCopy
+}
+
+const sourceCount = 2
+
+func (e *event) source() record.Source {
+	if e.copy != nil {
+		return relaySource
+	}
+	return record.Source(e.key % sourceCount)
+}
+
+func (e *event) isAcked() bool { return e.id != record.ID{} }
+
+func payloadOf(number, key, padding int) []byte {
+	return fmt.Appendf(nil, `{"n":"%06d","key":%d,"pad":"%s"}`, number, key, strings.Repeat("x", padding))
+}
+
+func numberOf(payload []byte) (int, error) {
+	digits, _, _ := strings.Cut(strings.TrimPrefix(string(payload[:min(len(payload), 16)]), `{"n":"`), `"`)
+	return strconv.Atoi(digits)
+}
+
+const unreachable = -1
+
+// namedAsBad is a status that makes a dead letter of every record in the call at once.
+const namedAsBad = 422
+
+// endpoint is the destination of one sink. It outlasts the engines. What changes is guarded by world.mu.
+type endpoint struct {
+	name    string
+	target  string // stays when the sink is renamed
+	sources record.SourceSet
+	options drain.Options
+	able    sinks.Abilities
+
+	latency time.Duration
+	outage  int         // the status of every answer, unreachable, or 0
+	refuses map[int]int // the status, by the number of an event
+
+	// discardedOfOthers bounds the records for other sinks that a discard of this period could not tell from its own.
+	discardedOfOthers int64
+	// discardedUnread bounds the records that a discard of this period has given up in a segment that it could not read.
+	discardedUnread int64
+	fresh           []*event // that have first arrived in this period
+
+	tookSource [sourceCount]bool
+	arrived    map[int]bool
+	// lostSourceAt has, for each source, the number of events that were pushed before the sink last lost it.
+	lostSourceAt [sourceCount]int
+	newest       map[int]int // by key: the highest number that has arrived
+	latest       map[int]int // by key: the number that has arrived last
+
+	wasChecked bool // at an earlier idle moment
+
+	// Since the engine was last idle:
+	before              account.Balance
+	pushed, acked       int64
+	copies              int64 // that the relay has stored; they have no ack, so a crash may lose them
+	arrivals, firstTime int64
+	repeatsByDesign     int64 // arrivals that isRepeatByDesign explains
+}
+
+func (p *endpoint) keepsOrder() bool { return p.options.OrderKey != "" || p.options.NeverOvertake }
+
+// connection is the sink of one engine.
+type connection struct {
+	world *world
+	to    *endpoint
+	disk  *vfstest.Disk
+}
+
+func (c connection) Abilities() sinks.Abilities { return c.to.able }
+
+func (c connection) Close() error {
+	c.world.openSinks.Add(-1)
+	return nil
+}
+
+func (c connection) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	w := c.world
+	w.mu.Lock()
+	latency := c.to.latency
+	w.checkCallOfCopiesLocked(c.to, b.Records)
+	w.mu.Unlock()
+	isInTime := w.scheduler.Turns().Join().Sleep(ctx, latency)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !isInTime || c.to.outage == unreachable || hasCrashed(c.disk) {
+		return sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: "unreachable"})
+	}
+	var events []*event
+	status := c.to.outage
+	for i := range b.Records {
+		if e := w.identifyLocked(c.to, &b.Records[i]); e != nil {
+			events = append(events, e)
+			status = max(status, c.to.refuses[e.number])
+		}
+	}
+	outcome := sinks.Outcome{Verdict: sinks.Delivered}
+	switch status {
+	case 400:
+		outcome = sinks.Outcome{Verdict: sinks.Reject, Status: status, Reason: "invalid"}
+	case namedAsBad:
+		outcome = sinks.Outcome{Verdict: sinks.Reject, Status: status, Reason: "invalid", Isolated: true}
+	case 500:
+		outcome = sinks.Outcome{Verdict: sinks.Retry, Status: status, Reason: "failed"}
+	}
+	for _, e := range events {
+		w.trace.note("%s answers %d with %d", c.to.name, e.number, status)
+		if status == 0 {
+			w.arriveLocked(c.to, e)
+		}
+	}
+	return sinks.Same(len(b.Records), outcome)
+}
+
+func hasCrashed(disk *vfstest.Disk) bool {
+	_, _, err := disk.Space()
+	return errors.Is(err, vfstest.ErrCrashed)
+}

@@ -1,0 +1,358 @@
+package engine_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/weir-agent/weir/engine"
+	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/internal/base/beat"
+	"github.com/weir-agent/weir/internal/storage/quarantine"
+	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/test/vfstest"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// period is what has happened since the engine was last idle. Whatever that excuses ends with the period.
+type period struct {
+	hadFault  bool // a crash or a failed disk operation, after which records may be repeated
+	hadChange bool // of the sinks; a sink can then get records that were pushed for another
+	hadLoss   bool // damage, or an operator has given up records
+	// changedWithoutKeys means that a change of sinks could not read which source some records are from.
+	changedWithoutKeys bool
+}
+
+// debt is an acked event that an endpoint must get.
+type debt struct {
+	event  *event
+	to     *endpoint
+	former []*endpoint // that had the debt before, and can still pay it from their DLQs
+}
+
+func (d *debt) isPaid() bool {
+	has := func(p *endpoint) bool { return p.arrived[d.event.number] }
+	return has(d.to) || slices.ContainsFunc(d.former, has)
+}
+
+func (w *world) takers(e *event) []*endpoint {
+	return slices.DeleteFunc(slices.Clone(w.endpoints), func(p *endpoint) bool { return !p.sources.Has(e.source()) })
+}
+
+// owe notes the result of a push.
+func (w *world) owe(e *event) {
+	for _, p := range w.takers(e) {
+		p.pushed++
+		if e.isAcked() {
+			p.acked++
+			w.debts = append(w.debts, &debt{event: e, to: p})
+		}
+	}
+}
+
+// passOnDebts gives what a sink no longer takes to the sinks that do.
+func (w *world) passOnDebts() {
+	var next []*debt
+	for _, d := range slices.DeleteFunc(w.debts, (*debt).isPaid) {
+		takers := w.takers(d.event)
+		if slices.Contains(takers, d.to) {
+			next = append(next, d)
+			continue
+		}
+		for _, p := range takers {
+			next = append(next, &debt{event: d.event, to: p, former: append(slices.Clone(d.former), d.to)})
+		}
+	}
+	w.debts = next
+}
+
+// lockedOfOthers counts the events of this period that are not for p, and whose source a missing key hides.
+func (w *world) lockedOfOthers(p *endpoint) (n int64) {
+	if !w.lacksKeys {
+		return 0
+	}
+	for _, e := range w.events[w.settled:] {
+		if e.number < w.beforeNewKey && !p.sources.Has(e.source()) {
+			n++
+		}
+	}
+	return n
+}
+
+// discard gives up the backlog of a sink, and notes what a missing key hides from the count.
+func (w *world) discard(sink int, keepBytes int64) (uint64, error) {
+	p := w.endpoints[sink]
+	w.period.hadLoss = true
+	if w.hasUnreadSegment() {
+		p.discardedUnread = max(p.discardedUnread, w.lockedDebts(p))
+	}
+	n, err := w.engine.Deliveries[sink].Discard(context.Background(), tally.Discarded, keepBytes)
+	p.discardedOfOthers += min(int64(n), w.lockedOfOthers(p))
+	return n, err
+}
+
+func (w *world) hasUnreadSegment() bool {
+	isUnread := func(s wab.SegmentState) bool { return s.Unread }
+	for shard := range w.engine.ShardStats() {
+		if slices.ContainsFunc(w.engine.SegmentStates(shard, math.MaxInt), isUnread) {
+			return true
+		}
+	}
+	return false
+}
+
+// lockedDebts counts the events that p still lacks, and that may be encrypted with a missing key.
+func (w *world) lockedDebts(p *endpoint) (n int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, d := range w.debts {
+		isLocked := w.lacksKeys && d.event.number < w.beforeNewKey
+		if isLocked && d.to == p && !d.isPaid() {
+			n++
+		}
+	}
+	return n
+}
+
+// violated reports only the first violation, because the others follow from it.
+func (w *world) violated(p *endpoint, format string, args ...any) {
+	if !w.t.Failed() {
+		w.t.Errorf("%s %s: %s", time.Now().Format("15:04:05.000"), p.name, fmt.Sprintf(format, args...))
+	}
+}
+
+// identifyLocked checks the bytes, the id and the route of a record.
+func (w *world) identifyLocked(p *endpoint, r *record.Record) *event {
+	number, err := numberOf(r.Payload)
+	if err != nil || number >= len(w.events) || !bytes.Equal(r.Payload, w.events[number].payload) {
+		w.violated(p, "bytes: nobody has pushed %q", r.Payload)
+		return nil
+	}
+	e := w.events[number]
+	if e.isAcked() && r.ID != e.id {
+		w.violated(p, "id: %d was acked with another", number)
+	}
+	isRouted := e.copy != nil && p.sources.Has(relaySource) || e.copy == nil && p.tookSource[e.source()]
+	if r.Source != e.source() || !isRouted {
+		w.violated(p, "route: got %d from source %d", number, r.Source)
+	}
+	return e
+}
+
+// arriveLocked checks the order of an accepted event.
+func (w *world) arriveLocked(p *endpoint, e *event) {
+	isFirstTime := !p.arrived[e.number]
+	p.arrived[e.number] = true
+	p.arrivals++
+	if isFirstTime {
+		p.firstTime++
+		p.fresh = append(p.fresh, e)
+	} else {
+		w.checkRepeatLocked(p, e)
+	}
+	if *showsLog {
+		w.t.Logf("%s %s accepts %d of key %d", time.Now().Format("15:04:05.000"), p.name, e.number, e.key)
+	}
+	if e.copy != nil {
+		w.relay.arriveLocked(p, e.copy.row)
+	}
+	if !p.keepsOrder() || !e.isAcked() || e.mayBeLate {
+		return
+	}
+	if isFirstTime && e.number < p.newest[e.key] {
+		w.violated(p, "order: got %d after %d, both of key %d", e.number, p.newest[e.key], e.key)
+	}
+	p.newest[e.key] = max(p.newest[e.key], e.number)
+	p.latest[e.key] = e.number
+}
+
+// checkRepeatLocked holds the rule that a sink gets nothing twice, whatever changes of sinks it has lived through. A
+// fault excuses only the events that were pushed before it ended.
+func (w *world) checkRepeatLocked(p *endpoint, e *event) {
+	hasMetFault := w.faultsBegun > e.faultsBefore
+	switch {
+	case p.isRepeatByDesign(e):
+		p.repeatsByDesign++
+	case !hasMetFault:
+		w.violated(p, "duplicate without a cause: %d", e.number)
+	}
+}
+
+// isRepeatByDesign reports whether the operator has asked for the event again: by a requeue, which only a sink with an
+// order is spared, or by giving the sink back a source that it had lost.
+func (p *endpoint) isRepeatByDesign(e *event) bool {
+	isRequeue := e.wasRequeued && !p.keepsOrder()
+	isOfRegainedSource := e.copy == nil && e.number < p.lostSourceAt[e.source()]
+	return isRequeue || isOfRegainedSource
+}
+
+// checkCounts says how often the strictest rules were on, when a sink was idle.
+type checkCounts struct {
+	all          int
+	noDuplicates int // for every event of the period
+	exactBalance int
+}
+
+func (c *checkCounts) add(other checkCounts) {
+	c.all += other.all
+	c.noDuplicates += other.noDuplicates
+	c.exactBalance += other.exactBalance
+}
+
+func (w *world) checkNoPanic() {
+	for _, d := range w.engine.Deliveries {
+		st := d.Stats()
+		for _, s := range append(st.Shards, st.Requeued) {
+			if s.LoopPanics+s.SinkPanics+s.BadOutcomes > 0 {
+				w.t.Errorf("%s has panicked: %s", d.Name, s.LastError)
+			}
+		}
+	}
+}
+
+// settle ends all faults, and checks that the engine delivers everything without a restart.
+func (w *world) settle() {
+	w.repairDisk(vfstest.KeepSome)
+	w.restoreKeys()
+	w.tell("settle")
+	for i, p := range w.endpoints {
+		w.locked(func() {
+			p.outage = 0
+			clear(p.refuses)
+		})
+		w.engine.Deliveries[i].Pause(false)
+	}
+	w.sleep(2 * beat.Interval) // for the retries of the maintenance
+	w.must(w.push(w.newEvents(0, 0, 1, 2, 3)))
+	w.awaitIdle()
+	w.locked(func() {
+		for i, p := range w.endpoints {
+			w.checkIdleLocked(p, w.balanceOf(w.engine.Deliveries[i]))
+		}
+	})
+	if limit := w.engine.MaxBytes(); limit < diskBytes*3/4 {
+		w.t.Errorf("space: the limit is %d with %d bytes free", limit, diskBytes)
+	}
+	if w.t.Failed() {
+		w.t.FailNow()
+	}
+	w.debts = nil
+	w.settled = len(w.events)
+	w.period = period{}
+}
+
+func (w *world) balanceOf(d *engine.Delivery) account.Balance {
+	reports, err := quarantine.List(w.disk)
+	w.must(err)
+	var unreadable []segfile.Damage
+	for _, r := range reports {
+		if r.Unreadable {
+			unreadable = append(unreadable, r.Damage)
+		}
+	}
+	b, _ := d.Balance(unreadable)
+	return b
+}
+
+func (w *world) awaitIdle() {
+	const limit = 20 * time.Minute
+	hasBacklog := func(d *engine.Delivery) bool { return w.balanceOf(d).Waiting > 0 }
+	hasLetters := func(q engine.Queue) bool { return q.Letters.Stats().Letters > 0 }
+	for begun := time.Now(); time.Since(begun) < limit; {
+		w.requeue()
+		hasRows := w.relay != nil && w.relay.catchUp()
+		w.sleep(beat.Interval)
+		w.awaitOthers()
+		hasRecords := slices.ContainsFunc(w.engine.Deliveries, hasBacklog) ||
+			slices.ContainsFunc(w.engine.Queues(), hasLetters)
+		if !hasRows && !hasRecords {
+			w.sleep(beat.Interval) // for the cursors
+			return
+		}
+	}
+	for _, d := range w.engine.Deliveries {
+		w.tell("%s: %+v, hold %q, error %q", d.Name, w.balanceOf(d), d.Hold(), d.Stats().Requeued.LastError)
+	}
+	w.t.Fatalf("progress: records still wait after %v without a fault", limit)
+}
+
+// checkIdleLocked compares the changes of a sink's balance in this period with what its endpoint has seen.
+func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
+	var missing []int
+	for _, d := range w.debts {
+		if d.to == p && !d.isPaid() {
+			missing = append(missing, d.event.number)
+		}
+	}
+	changedInFault := w.period.hadChange && w.period.hadFault
+	hasNewAccount := p.wasChecked && !b.Since.Equal(p.before.Since)
+	if hasNewAccount && changedInFault { // its new cursor could not be stored
+		p.before = account.Balance{}
+	}
+	stored := b.Stored - p.before.Stored
+	delivered := b.Delivered - p.before.Delivered
+	givenUp := b.GivenUp - p.before.GivenUp
+	want := func(holds bool, rule string) {
+		if !holds {
+			w.violated(p, "%s: pushed %d, acked %d, arrived %d (%d times), missing %v; the balance has stored %d, "+
+				"delivered %d, given up %d, unknown %d", rule, p.pushed, p.acked, p.firstTime, p.arrivals, missing,
+				stored, delivered, givenUp, b.Unknown)
+		}
+	}
+	admitted := givenUp
+	if b.AtLeast { // nobody can count the records of an unsealed segment without its key
+		admitted += p.discardedUnread
+	}
+	want(int64(len(missing)) <= admitted, "silent loss")
+	want(!hasNewAccount || w.period.hadFault, "a new balance")
+	want(b.Unknown == 0, "unknown records")
+	want(delivered <= p.arrivals, "invented deliveries")
+	mayBeInexact := w.period.hadFault || w.period.hadLoss || w.period.changedWithoutKeys
+	want(b.AtLeast == p.before.AtLeast || mayBeInexact, "inexact without a cause")
+	if !w.period.hadLoss {
+		want(givenUp == 0, "loss without a cause")
+		for key, number := range p.latest {
+			want(number == p.newest[key], fmt.Sprintf("stale key: %d ends on %d, not %d", key, number, p.newest[key]))
+		}
+	}
+	if w.relay != nil && !mayBeInexact {
+		want(delivered == p.arrivals, "withdrawn copies count as delivered, or the reverse")
+		want(stored == p.acked+p.copies, "copies are not stored")
+	}
+	w.checks.all++
+	if !w.period.hadFault {
+		w.checks.noDuplicates++
+	}
+	if !changedInFault && !w.period.changedWithoutKeys {
+		w.checks.exactBalance++
+		var ofOthers int64 // a damaged record does not say which source it was from, so it counts for every sink
+		if !p.sources.All() {
+			ofOthers = b.Causes.Damaged - p.before.Causes.Damaged
+		}
+		ofOthers += p.discardedOfOthers
+		// After a change, a sink also stores what it inherits, and passes on what it loses. Its deliveries must still fit.
+		storesOnlyItsOwn := !w.period.hadChange
+		want(delivered <= p.firstTime+p.repeatsByDesign, "counted twice")
+		want(!storesOnlyItsOwn || stored <= p.pushed+ofOthers, "stored twice")
+		// A torn or failed save can store a cursor without its tally. The balance must then say "at least".
+		admitsGap := b.AtLeast && w.period.hadFault
+		// A record without an ack can be delivered from the page cache, and then vanish with its count in a power cut.
+		ackedArrivals := int64(len(slices.DeleteFunc(p.fresh, func(e *event) bool { return !e.isAcked() })))
+		want(admitsGap || ackedArrivals-givenUp <= delivered, "not counted")
+		want(admitsGap || !storesOnlyItsOwn || p.acked <= stored, "not stored")
+	}
+	p.wasChecked = true
+	p.repeatsByDesign = 0
+	p.before = b
+	p.pushed, p.acked, p.arrivals, p.firstTime = 0, 0, 0, 0
+	p.copies = 0
+	p.discardedOfOthers = 0
+	p.discardedUnread = 0
+	p.fresh = nil
+	clear(p.latest)
+}
