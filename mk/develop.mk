@@ -98,7 +98,7 @@ package-check: ## check that the release is reproducible, and that the package i
 
 test-guest: ## test the package in a virtual machine, from boot to shutdown (Debian, as root; ARGS="boot nfs" selects)
 	.ci/install guest
-	internal/test/guest/run.py --before $(lastword $(RELEASES)) $(ARGS)
+	internal/test/guest/run.py --before $(LAST_RELEASE) $(ARGS)
 
 search: ## try new seeds of the simulations and the combined histories, which make prerelease then replays (Debian, as root)
 	.ci/prerelease search

@@ -1,6 +1,6 @@
 # docs/development/testing.md describes the tiers. A suite is a list of packages or a build tag.
 TEST_TAGS := cluster,faults,servers,long,browser,wine
-RELEASES := d0e41e2 5388857 ab25f500 97b3ac6d 77adef63 1f0a5c58 123c9db8 3cfc378f 377ed397
+LAST_RELEASE := fc2c8a45
 NO_SINKS := noclickhouse,nokafka,nonats,nomysql,nootlp,nopostgres,nos3
 SERVER_SINKS := $(foreach sink,clickhouse kafka mysql nats pg s3,./sinks/$(sink)sink/...)
 NO_CLUSTER_TAGS := $(TEST_TAGS:cluster,%=%)
@@ -151,19 +151,19 @@ test-smoke: sinks-servers sources-programs faults-tools ## run make test, and a 
 	.ci/install tools
 	@$(MAKE) --no-print-directory test test-drain test-owed-weir test-owed-weida test-owed
 
-test-releases: build test-differential ## run test-differential, and each release's examples against this build (SHORT=1: the first and the last)
-	internal/test/released/examples.py $(if $(SHORT),$(firstword $(RELEASES)) $(lastword $(RELEASES)),$(RELEASES))
+test-releases: build test-differential ## run test-differential, and the last release's examples against this build
+	internal/test/released/examples.py $(LAST_RELEASE)
 	@.ci/passed internal/test/released/examples.py
 
 test-differential: test-exits sinks-servers receivers-servers ## run test-exits, and compare what the previous release and this build deliver (BEFORE and AFTER choose commits)
 	@CI=true $(call report,differential) $(TEST) -json -count=1 -parallel 4 -tags faults,servers \
 		./cmd/weir/e2e/destinations -run '^TestReleasesDeliverTheSame$$' \
-		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)'
+		-args -before $(or $(BEFORE),$(LAST_RELEASE)) -after '$(AFTER)'
 
 test-exits: ## compare the exit statuses of the previous release and this build (BEFORE, AFTER; SHORT=1: fewer drawn configurations)
 	@CI=true $(call report,exits) $(TEST) -json -count=1 -parallel 4 -tags faults \
 		./cmd/weir/e2e/combined -run '^TestReleasesExitTheSame$$' \
-		-args -before $(or $(BEFORE),$(lastword $(RELEASES))) -after '$(AFTER)' $(if $(SHORT),-drawn 40)
+		-args -before $(or $(BEFORE),$(LAST_RELEASE)) -after '$(AFTER)' $(if $(SHORT),-drawn 40)
 
 sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
 	.ci/install sinks

@@ -14,7 +14,7 @@ import (
 
 // number is the version of the daemons, the Debian package and all clients. deploy/build.sh reads
 // it from here, and TestEverythingHasOneVersion lists the files that repeat it.
-const number = "1.8.0"
+const number = "1.9.0"
 
 // BuildInfo describes the running binary.
 type BuildInfo struct {

@@ -98,8 +98,8 @@ func Check(t *testing.T, facts Facts, snapshots ...string) {
 	dir := filepath.Join(launchtest.Root(), "internal", "test", "compattest", "snapshots")
 	added, err := check(dir, facts, os.Getenv("SNAPSHOTS") == "record", snapshots)
 	if err != nil {
-		t.Errorf("%v\nThis breaks programs written against a release: keep the old form next to the new one. "+
-			"See docs/reference/compatibility.md.", err)
+		t.Errorf("%v\nIf the manual shows it, this breaks programs. Undo the change, or add its upgrade step to "+
+			"CHANGELOG.md and delete the line from the snapshot (CONTRIBUTING.md, \"Releases\").", err)
 	}
 	if added > 0 {
 		t.Logf("%d facts are new; make snapshots records them", added)

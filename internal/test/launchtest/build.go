@@ -212,3 +212,6 @@ func run(dir, program string, args ...string) error {
 	}
 	return nil
 }
+
+// LastRelease is the commit of the last release, which is the only one that tests build.
+const LastRelease = "fc2c8a45"
