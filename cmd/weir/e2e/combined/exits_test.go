@@ -21,13 +21,6 @@ var (
 	drawnConfigs  = flag.Int("drawn", 200, "how many drawn configurations TestReleasesExitTheSame compares")
 )
 
-// intendedSuccesses lists what fails in previousRelease, and succeeds now. Empty the list when you change that release.
-// There is no list for the opposite, which would stop a user's script.
-var intendedSuccesses = []struct {
-	corrects        string
-	command, output string // patterns for the failure
-}{}
-
 // A build has the binaries of one commit.
 type build struct{ weir, weida string }
 
@@ -46,22 +39,29 @@ type exit struct {
 	output  string
 }
 
-// Deployments and monitors act on exit statuses, so an upgrade must not change them.
+// Deployments and monitors act on exit statuses, so an upgrade changes one only with a step in the changelog.
 func TestReleasesExitTheSame(t *testing.T) {
 	if *releaseBefore == "" {
 		t.Skip("make test-releases runs it")
+	}
+	for _, intended := range intendedExits {
+		weirtest.WantUpgradeStep(t, intended.step)
 	}
 	before := buildOf(t, *releaseBefore)
 	after := buildOf(t, *releaseAfter)
 	unknown := keysAddedSince(t, before.weir, weirtest.Binary(t))
 	all := slices.Concat(documentedConfigurations(t, *releaseBefore, before), drawnConfigurations(unknown))
-	totals := &exitTotals{situations: map[string]int{}, intended: map[string]int{}}
+	totals := &exitTotals{situations: map[string]int{}, intended: map[intendedExit]int{}}
 	t.Cleanup(func() { totals.report(t, len(all)) })
 	for _, c := range all {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			leaveTheNetwork(t)
-			totals.compare(t, exitsOf(t, before, c), exitsOf(t, after, c))
+			old := exitsOf(t, before, c)
+			if refusal, isRefused := refusalIn(old); isRefused && c.isComplete {
+				t.Errorf("the last release refuses the configuration: %s", refusal.output)
+			}
+			totals.compare(t, old, exitsOf(t, after, c))
 			if t.Failed() {
 				t.Logf("the configuration:\n%s", c.text)
 			}
@@ -74,7 +74,7 @@ type exitTotals struct {
 	mu             sync.Mutex
 	configurations int
 	situations     map[string]int // by the command and its earlier status
-	intended       map[string]int // by what they correct
+	intended       map[intendedExit]int
 }
 
 func (e *exitTotals) compare(t *testing.T, before, after []exit) {
@@ -85,34 +85,46 @@ func (e *exitTotals) compare(t *testing.T, before, after []exit) {
 		e.situations[fmt.Sprintf("%s: exit %d", old.command, old.status)]++
 		i := slices.IndexFunc(after, func(other exit) bool { return other.command == old.command })
 		if i < 0 {
-			t.Errorf("%s: not reached after the upgrade", old.command)
+			if _, isRefused := refusalIn(after); !isRefused { // A new refusal is a difference of its own.
+				t.Errorf("%s: not reached after the upgrade", old.command)
+			}
 			continue
 		}
 		now := after[i]
-		corrects := correctionOf(old)
-		switch {
-		case now.status == old.status:
-		case now.status == 0 && corrects != "":
-			e.intended[corrects]++
-		default:
+		if now.status == old.status {
+			continue
+		}
+		intended, isListed := intentionOf(old, now)
+		if !isListed {
 			t.Errorf("%s: exit %d became %d\nbefore: %.1500s\nafter: %.1500s",
 				old.command, old.status, now.status, old.output, now.output)
 		}
+		e.intended[intended]++
 	}
 }
 
-// correctionOf returns why a failure should become a success, or "".
-func correctionOf(failure exit) string {
-	for _, s := range intendedSuccesses {
-		isCommand := regexp.MustCompile(s.command).MatchString(failure.command)
-		if isCommand && regexp.MustCompile(s.output).MatchString(failure.output) {
-			return s.corrects
+// refusalIn returns the check whose failure has kept a trial from starting the daemon.
+func refusalIn(trial []exit) (check exit, isRefused bool) {
+	last := trial[len(trial)-1]
+	return last, last.command == "config check "+beforeTheStart && last.status != 0
+}
+
+// intentionOf returns the entry that explains why two results of a command differ.
+func intentionOf(old, now exit) (intendedExit, bool) {
+	failure := now
+	if now.status == 0 {
+		failure = old
+	}
+	for _, intended := range intendedExits {
+		isCommand := regexp.MustCompile(intended.command).MatchString(failure.command)
+		if isCommand && regexp.MustCompile(intended.output).MatchString(failure.output) {
+			return intended, true
 		}
 	}
-	return ""
+	return intendedExit{}, false
 }
 
-// report also fails for an entry of intendedSuccesses that explains nothing, because it could hide a later change.
+// report also fails for an entry of intendedExits that explains nothing, because it could hide a later change.
 func (e *exitTotals) report(t *testing.T, configurations int) {
 	total := 0
 	for _, situation := range slices.Sorted(maps.Keys(e.situations)) {
@@ -121,12 +133,12 @@ func (e *exitTotals) report(t *testing.T, configurations int) {
 	}
 	t.Logf("compared %d exit statuses of %d configurations; intended: %v", total, e.configurations, e.intended)
 	isWholeRun := e.configurations == configurations
-	if !isWholeRun || *releaseBefore != previousRelease || *releaseAfter != "" {
+	if !isWholeRun || *releaseBefore != launchtest.LastRelease || *releaseAfter != "" {
 		return
 	}
-	for _, s := range intendedSuccesses {
-		if e.intended[s.corrects] == 0 {
-			t.Errorf("no difference shows that this is corrected: %s", s.corrects)
+	for _, intended := range intendedExits {
+		if e.intended[intended] == 0 {
+			t.Errorf("no difference needs the entry %q", intended)
 		}
 	}
 }

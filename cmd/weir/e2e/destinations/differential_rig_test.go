@@ -121,7 +121,7 @@ func (r *releaseRig) chooseSources(program, sink string) {
 	if len(r.sources) > 0 {
 		return
 	}
-	if *releaseBefore == intendedSince {
+	if *releaseBefore == launchtest.LastRelease {
 		r.Fatalf("the previous release refuses the configuration: %s", refusal)
 	}
 	r.Skipf("the configuration is newer than the release: %s", refusal)

@@ -29,6 +29,9 @@ func TestReleasesDeliverTheSame(t *testing.T) {
 	if *releaseBefore == "" {
 		t.Skip("make test-releases runs it")
 	}
+	for _, d := range intendedDifferences {
+		weirtest.WantUpgradeStep(t, d.step)
+	}
 	c := &comparison{before: launchtest.BuildRelease(t, *releaseBefore, "cmd/weir"), after: weirtest.Binary(t)}
 	if *releaseAfter != "" {
 		c.after = launchtest.BuildRelease(t, *releaseAfter, "cmd/weir")
@@ -101,7 +104,7 @@ func maskIfNow(text string, at time.Time) string {
 // comparison is a pair of binaries.
 type comparison struct {
 	before, after string
-	seen          sync.Map // the intended differences that have explained something, by what they correct
+	seen          sync.Map // the intended differences that have explained something, by their steps
 }
 
 // compare fails the test for each fact that only one side has, unless that is intended.
@@ -135,13 +138,13 @@ func (c *comparison) compare(t *testing.T, before, after facts) {
 }
 
 func (c *comparison) withoutIntended(test, fact string) string {
-	if *releaseBefore != intendedSince {
+	if *releaseBefore != launchtest.LastRelease {
 		return fact
 	}
 	for _, d := range intendedDifferences {
 		text := regexp.MustCompile(d.text)
 		if regexp.MustCompile(d.in).MatchString(test) && text.MatchString(fact) {
-			c.seen.Store(d.corrects, true)
+			c.seen.Store(d.step, true)
 			fact = text.ReplaceAllString(fact, d.readAs)
 		}
 	}
@@ -151,12 +154,12 @@ func (c *comparison) withoutIntended(test, fact string) string {
 // wantAllIntentionsSeen keeps the list honest: an entry that explains nothing could hide a later regression.
 func (c *comparison) wantAllIntentionsSeen(t *testing.T) {
 	onlySomeRows := strings.Contains(flag.Lookup("test.run").Value.String(), "/")
-	if onlySomeRows || *releaseBefore != intendedSince || *releaseAfter != "" {
+	if onlySomeRows || *releaseBefore != launchtest.LastRelease || *releaseAfter != "" {
 		return
 	}
 	for _, d := range intendedDifferences {
-		if _, seen := c.seen.Load(d.corrects); !seen {
-			t.Errorf("no difference shows that this is corrected: %s", d.corrects)
+		if _, seen := c.seen.Load(d.step); !seen {
+			t.Errorf("no difference needs the entry for the step %q", d.step)
 		}
 	}
 }
