@@ -10,7 +10,6 @@ import (
 	"github.com/weir-agent/weir/drain/internal/shard"
 	"github.com/weir-agent/weir/drain/internal/wait"
 	"github.com/weir-agent/weir/internal/base/beat"
-	"github.com/weir-agent/weir/internal/base/hidden"
 )
 
 // worker is a goroutine of the drain: that of a shard, or that of the retry queue. It survives a panic in its loop.
@@ -21,7 +20,7 @@ type worker struct {
 }
 
 func newWorker(shard int, opts *Options) worker {
-	turns := hidden.Get(opts).Turns
+	turns := opts.Host.Turns
 	m := newMeter(shard, opts.Observer)
 	return worker{
 		Worker:          send.Worker{Waker: wait.NewWaker(), Turn: turns.Join(), Reporter: m, Activity: new(send.Activity)},

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/engine/fanout"
 	"github.com/weir-agent/weir/engine/sinkplan"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab"
@@ -246,7 +245,7 @@ func (e *Engine) openFanout(sources map[string]record.SourceSet) *fanout.Group {
 				"sink", name, "shard", shard, "error", err)
 		},
 	}
-	hidden.Set(&o, e.opts.Turns)
+	o.Turns = e.opts.Turns
 	return fanout.Open(o)
 }
 

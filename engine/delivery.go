@@ -14,7 +14,6 @@ import (
 	"github.com/weir-agent/weir/engine/internal/observe"
 	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/engine/tracking"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -90,7 +89,7 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
 	o.SourceSet = d.spec.Sources
 	o.Observer = observe.Drain(d.Log, d.outages, d.account)
-	hidden.Set(&o, d.spec.Host)
+	o.Host = d.spec.Host
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if fresh != nil {

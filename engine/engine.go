@@ -19,7 +19,6 @@ import (
 	"github.com/weir-agent/weir/engine/internal/observe"
 	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/engine/tracking"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/host"
@@ -154,7 +153,7 @@ func (e *Engine) openWAL() (err error) {
 			e.damage.Skipping(shard, d)
 		}
 	}
-	hidden.Set(&o, e.opts.Turns)
+	o.Turns = e.opts.Turns
 	if e.wal, err = wab.Open("", o); err != nil {
 		return err
 	}

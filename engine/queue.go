@@ -10,7 +10,6 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/datadir"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -60,7 +59,7 @@ func (e *Engine) openQueue(sink string) (Queue, error) {
 		return Queue{}, fmt.Errorf("%w: %w", ErrQueueDir, err)
 	}
 	o := deadletter.Options{MaxBytes: e.opts.QueueBytes, Codec: e.opts.WAL.Codec, Rand: e.opts.WAL.Rand}
-	hidden.Set(&o, e.opts.Thresholds)
+	o.Thresholds = e.opts.Thresholds
 	letters, err := deadletter.Open(subdir{e.data, dir}, o)
 	if err != nil {
 		return Queue{}, err

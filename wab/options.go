@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/deliverylog"
 	"github.com/weir-agent/weir/internal/storage/budget"
@@ -86,12 +85,9 @@ type Options struct {
 	// Observer is notified of events.
 	Observer Observer
 
-	//lint:ignore U1000 Package hidden reaches it through a promoted method.
-	scheduling
+	// Turns lets a simulation choose the order of the background goroutines.
+	Turns turn.Scheduler
 }
-
-// scheduling lets a simulation choose the order of the background goroutines.
-type scheduling = hidden.Field[turn.Scheduler]
 
 // Observer holds optional callbacks. They run without locks held, and must not block or call the
 // log. If Damaged or Failed is nil, its events go to slog.Default, so that no loss is silent.

@@ -12,9 +12,9 @@ import (
 // by itself, it writes the letter again, with the reason from package autorequeue. A later entry of marks overrides
 // that reason.
 
-// autoRequeue is like Requeue for a requeue that no operator has asked for. It applies to dead and failed letters, and
+// AutoRequeue is like Requeue for a requeue that no operator has asked for. It applies to dead and failed letters, and
 // ignores the other ids.
-func (s *Store) autoRequeue(ctx context.Context, ids ...record.ID) error {
+func (s *Store) AutoRequeue(ctx context.Context, ids ...record.ID) error {
 	if err := s.beginWrite(ctx); err != nil {
 		return err
 	}

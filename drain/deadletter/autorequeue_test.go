@@ -27,7 +27,7 @@ func TestAnAutomaticRequeueIsKnownUntilAnOperatorRequeuesTheLetter(t *testing.T)
 		}
 	}
 
-	if err := s.autoRequeue(t.Context(), idsOf(lettersOf(0, 5, 100))...); err != nil {
+	if err := s.AutoRequeue(t.Context(), idsOf(lettersOf(0, 5, 100))...); err != nil {
 		t.Fatal(err)
 	}
 	for i := 2; i < len(letters); i++ {
@@ -49,7 +49,7 @@ func TestALetterThatCannotBeWrittenAgainIsStillRequeued(t *testing.T) {
 	dead := letter(0, 100)
 	add(t, s, dead)
 	faults.Add(vfstest.Fault{Kinds: vfstest.WriteAt, Err: syscall.ENOSPC})
-	if err := s.autoRequeue(t.Context(), dead.ID); err != nil {
+	if err := s.AutoRequeue(t.Context(), dead.ID); err != nil {
 		t.Fatal(err)
 	}
 	got, err := s.Get(dead.ID)

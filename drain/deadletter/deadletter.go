@@ -32,7 +32,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/event"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/record"
@@ -94,12 +93,9 @@ type Options struct {
 	// Now supplies the timestamps of files and groups; default time.Now.
 	Now func() time.Time
 
-	//lint:ignore U1000 Package hidden reaches it through a promoted method.
-	thresholds
+	// Thresholds lets a simulation scale the limits of a store down.
+	Thresholds *threshold.Set
 }
-
-// thresholds lets the engine's simulation scale the limits of a store down.
-type thresholds = hidden.Field[*threshold.Set]
 
 const (
 	defaultMaxBytes = 1 << 30
@@ -115,9 +111,6 @@ const (
 
 // Store is an open dead-letter store. It is safe for concurrent use.
 type Store struct {
-	//lint:ignore U1000 Package hidden reaches it through a promoted method.
-	placeIndex
-
 	fs        vfs.FS
 	opts      Options
 	limits    *threshold.Set
@@ -203,13 +196,11 @@ func Open(fsys vfs.FS, opts Options) (*Store, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	limits := hidden.Get(&opts)
 	s := &Store{
 		fs: fsys, opts: opts, maxBytes: opts.MaxBytes, writeLock: make(chan struct{}, 1),
-		limits: limits, fileBytes: int64(limits.Of(threshold.QueueFileBytes)),
+		limits: opts.Thresholds, fileBytes: int64(opts.Thresholds.Of(threshold.QueueFileBytes)),
 		firstFile: uint64(max(0, time.Now().UnixMicro())),
 	}
-	s.offerPlaces()
 	if !opts.ReadOnly {
 		var err error
 		if s.lock, err = fsys.Lock(lockName); err != nil {

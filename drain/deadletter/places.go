@@ -3,19 +3,15 @@ package deadletter
 import (
 	"strconv"
 	"strings"
-
-	"github.com/weir-agent/weir/internal/base/hidden"
-	"github.com/weir-agent/weir/internal/delivery/letterindex"
-	"github.com/weir-agent/weir/wab/record"
 )
 
-// placeIndex lets the engine find letters by their places in the log.
-type placeIndex = hidden.Field[letterindex.Index[Letter, record.ID]]
-
-func (s *Store) offerPlaces() {
-	hidden.Set(s, letterindex.Index[Letter, record.ID]{
-		Changes: s.countChanges, Places: s.places, Read: s.readAnyKind, AutoRequeue: s.autoRequeue,
-	})
+// Place says where the record of a letter was in the write-ahead log.
+type Place struct {
+	Ref     Ref
+	Segment uint64 // its number, or 0 if the record is from no log
+	Index   uint32
+	Shard   int32
+	Source  uint8
 }
 
 // segmentNumber returns the number in a segment's address, or 0. It runs for each letter that is stored or loaded, so
@@ -30,28 +26,27 @@ func segmentNumber(address string) uint64 {
 	return number
 }
 
-func (s *Store) countChanges() uint64 {
+// Changes returns a number that rises whenever a letter enters or leaves the store. It does no I/O.
+func (s *Store) Changes() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.changes + s.version // Reread replaces the index, and raises only the version.
 }
 
-func (s *Store) places() []letterindex.Place {
+// Places returns the places of all letters, in no order. It does no I/O.
+func (s *Store) Places() []Place {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := make([]letterindex.Place, 0, len(s.index))
+	all := make([]Place, 0, len(s.index))
 	for k, e := range s.index {
-		all = append(all, letterindex.Place{
-			Key: k, Segment: e.segment, Index: e.index, Shard: e.shard, Source: uint8(e.source),
+		all = append(all, Place{
+			Ref: Ref{k}, Segment: e.segment, Index: e.index, Shard: e.shard, Source: uint8(e.source),
 		})
 	}
 	return all
 }
 
-func (s *Store) readAnyKind(keys []letterindex.Key, maxBytes int) ([]*Letter, error) {
-	refs := make([]Ref, len(keys))
-	for i, k := range keys {
-		refs[i] = Ref{k}
-	}
+// ReadAnyKind is like ReadWaiting, but reads dead letters too.
+func (s *Store) ReadAnyKind(refs []Ref, maxBytes int) ([]*Letter, error) {
 	return s.read(refs, maxBytes, func(entry) bool { return true })
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
@@ -135,5 +134,5 @@ func (h *Successor) inherit(ctx context.Context, letters []deadletter.Letter) er
 	if _, err := store.Requeue(ctx, requeued...); err != nil && !errors.Is(err, deadletter.ErrNotFound) {
 		return err
 	}
-	return hidden.Get(store).AutoRequeue(ctx, autoRequeued...)
+	return store.AutoRequeue(ctx, autoRequeued...)
 }

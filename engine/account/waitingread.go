@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/delivery/letterindex"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -41,7 +40,7 @@ func (w *Waiting) Read(shard int, r wab.Range, maxRecords, maxBytes int) (Part, 
 	if nextSegment.Before(r.To) {
 		r.To = nextSegment
 	}
-	letters := letterCursor{index: w.letters, unread: w.shards[shard].lettersIn(r), maxBytes: maxBytes}
+	letters := letterCursor{store: w.letters, unread: w.shards[shard].lettersIn(r), maxBytes: maxBytes}
 	part := Part{Next: r.To}
 	var found []record.Record
 	bytes := 0
@@ -107,9 +106,9 @@ func (w *Waiting) readAt(shard int, at wab.Position, letters *letterCursor, foun
 
 // letterCursor reads letters a page at a time, for ascending positions.
 type letterCursor struct {
-	index    letterindex.Index[deadletter.Letter, record.ID]
+	store    *deadletter.Store
 	maxBytes int
-	unread   []letterindex.Place
+	unread   []deadletter.Place
 	page     []*deadletter.Letter // of the first places in unread
 	err      error                // the first
 }
@@ -133,12 +132,12 @@ func (c *letterCursor) appendAt(found []record.Record, at wab.Position) (_ []rec
 }
 
 func (c *letterCursor) readPage() {
-	keys := make([]letterindex.Key, min(len(c.unread), pageLetters))
-	for i := range keys {
-		keys[i] = c.unread[i].Key
+	refs := make([]deadletter.Ref, min(len(c.unread), pageLetters))
+	for i := range refs {
+		refs[i] = c.unread[i].Ref
 	}
 	var err error
-	c.page, err = c.index.Read(keys, c.maxBytes)
+	c.page, err = c.store.ReadAnyKind(refs, c.maxBytes)
 	c.err = cmp.Or(c.err, err)
 }
 

@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/base/hidden"
-	"github.com/weir-agent/weir/internal/delivery/letterindex"
 	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -22,7 +20,7 @@ import (
 // It is not safe for concurrent use, except where a method says so.
 type Waiting struct {
 	account *Account
-	letters letterindex.Index[deadletter.Letter, record.ID]
+	letters *deadletter.Store
 	// ignores is true for the sources whose records are themselves copies.
 	ignores func(record.Source) bool
 
@@ -36,8 +34,8 @@ type Waiting struct {
 
 // waitingShard is what Waiting keeps of one shard between the calls.
 type waitingShard struct {
-	letters   []letterindex.Place // sorted by position
-	ofLetters tally.Ranges        // their positions
+	letters   []deadletter.Place // sorted by position
+	ofLetters tally.Ranges       // their positions
 	// ahead has the positions of present and former letters that the log has not reached. They are from another data
 	// directory.
 	ahead tally.Ranges
@@ -64,7 +62,7 @@ type View struct {
 
 // NewWaiting returns a Waiting that leaves out the records of some sources. The caller must close it.
 func (a *Account) NewWaiting(ignores func(record.Source) bool) *Waiting {
-	w := &Waiting{account: a, ignores: ignores, letters: hidden.Get(a.opts.Letters), letterChanges: math.MaxUint64}
+	w := &Waiting{account: a, ignores: ignores, letters: a.opts.Letters, letterChanges: math.MaxUint64}
 	w.shards = make([]waitingShard, len(a.shards))
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -187,7 +185,7 @@ func (w *Waiting) placeLetters() {
 }
 
 // rangesOf returns the positions of some sorted places.
-func rangesOf(places []letterindex.Place) (set tally.Ranges) {
+func rangesOf(places []deadletter.Place) (set tally.Ranges) {
 	for _, p := range places {
 		one := tally.Run(positionOf(p), 1)
 		if last := len(set) - 1; last >= 0 && !set[last].To.Before(one.From) {
@@ -199,16 +197,16 @@ func rangesOf(places []letterindex.Place) (set tally.Ranges) {
 	return set
 }
 
-func positionOf(p letterindex.Place) wab.Position {
+func positionOf(p deadletter.Place) wab.Position {
 	return wab.Position{Segment: p.Segment, Index: uint64(p.Index)}
 }
 
-func comparePlace(p letterindex.Place, at wab.Position) int {
+func comparePlace(p deadletter.Place, at wab.Position) int {
 	return cmp.Or(cmp.Compare(p.Segment, at.Segment), cmp.Compare(uint64(p.Index), at.Index))
 }
 
 // lettersIn returns the places of the letters in a range, as of the last look.
-func (s *waitingShard) lettersIn(r wab.Range) []letterindex.Place {
+func (s *waitingShard) lettersIn(r wab.Range) []deadletter.Place {
 	first, _ := slices.BinarySearchFunc(s.letters, r.From, comparePlace)
 	end, _ := slices.BinarySearchFunc(s.letters, r.To, comparePlace)
 	return s.letters[first:end]

@@ -28,7 +28,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/internal/storage/cursorplan"
@@ -58,12 +57,9 @@ type Options struct {
 	// lost, and failed stores are retried.
 	Failed func(name string, shard int, err error)
 
-	//lint:ignore U1000 Package hidden reaches it through a promoted method.
-	scheduling
+	// Turns lets a simulation choose when the goroutine of a Group runs.
+	Turns turn.Scheduler
 }
-
-// scheduling lets a simulation choose when the goroutine of a Group runs.
-type scheduling = hidden.Field[turn.Scheduler]
 
 // Group manages the consumers of a log. It is safe for concurrent use.
 type Group struct {
@@ -89,7 +85,7 @@ func Open(o Options) *Group {
 		g.shards = append(g.shards, g.openShard(log))
 	}
 	g.signal() // store the sources
-	hidden.Get(&o).Go(&g.wg, g.run)
+	o.Turns.Go(&g.wg, g.run)
 	return g
 }
 

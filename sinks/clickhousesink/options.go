@@ -22,7 +22,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
@@ -62,12 +61,12 @@ type Options struct {
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
 
-	//lint:ignore U1000 Package hidden reaches it through a promoted method.
-	urlSecret
+	// InURL is set by the daemon, if it has taken a secret out of the URL.
+	InURL secret.InURL
 }
 
-// urlSecret is set by the daemon, if it has taken a secret out of a URL.
-type urlSecret = hidden.Field[secret.InURL]
+// URLSecret returns the field InURL, for package givenurl to set.
+func (o *Options) URLSecret() *secret.InURL { return &o.InURL }
 
 // Declare declares the settings of the section [sink.clickhouse].
 func (o *Options) Declare(s *setting.Section) {
@@ -117,7 +116,7 @@ func (o Options) Check() error {
 }
 
 func (o *Options) password() secret.Source {
-	return hidden.Get(o).Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv})
+	return o.InURL.Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv})
 }
 
 func (o *Options) tlsFiles() setup.TLS {

@@ -35,7 +35,6 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -101,12 +100,12 @@ type Options struct {
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
 
-	//lint:ignore U1000 Package hidden reaches it through a promoted method.
-	urlSecret
+	// InURL is set by the daemon, if it has taken a secret out of the URL.
+	InURL secret.InURL
 }
 
-// urlSecret is set by the daemon, if it has taken a secret out of a URL.
-type urlSecret = hidden.Field[secret.InURL]
+// URLSecret returns the field InURL, for package givenurl to set.
+func (o *Options) URLSecret() *secret.InURL { return &o.InURL }
 
 // Declare declares the settings of the section [sink.s3].
 func (o *Options) Declare(s *setting.Section) {
@@ -161,7 +160,7 @@ func (o Options) Check() error {
 }
 
 func (o *Options) secretKey() secret.Source {
-	return hidden.Get(o).Or("secret_key", secret.Text{File: o.SecretKeyFile, Env: o.SecretKeyEnv})
+	return o.InURL.Or("secret_key", secret.Text{File: o.SecretKeyFile, Env: o.SecretKeyEnv})
 }
 
 func (o *Options) sessionToken() setup.Secret {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/givenurl"
 	"github.com/weir-agent/weir/internal/setting/pgurl"
@@ -38,12 +37,12 @@ type Options struct {
 	// Given has url_file and url_env, from which Load derives URL.
 	Given givenurl.URL
 
-	//lint:ignore U1000 Package hidden reaches it through a promoted method.
-	urlSecret
+	// InURL is set by the daemon, if it has taken a secret out of the URL.
+	InURL secret.InURL
 }
 
-// urlSecret is set by Load, if it has taken a password out of the URL.
-type urlSecret = hidden.Field[secret.InURL]
+// URLSecret returns the field InURL, for package givenurl to set.
+func (o *Options) URLSecret() *secret.InURL { return &o.InURL }
 
 // Declare declares the settings of the section [source.outbox], except those of DeclareGivenURL.
 func (o *Options) Declare(s *setting.Section) {
@@ -116,7 +115,7 @@ func (o *Options) Check() error {
 func (o *Options) login() pgurl.Login {
 	return pgurl.Login{
 		URL:            o.URL,
-		Password:       hidden.Get(o).Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv}),
+		Password:       o.InURL.Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv}),
 		TLS:            secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
 		ConnectTimeout: o.ConnectTimeout,
 	}

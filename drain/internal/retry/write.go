@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/wait"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -70,7 +69,7 @@ func (d *disk) write() {
 		if err := d.remove(ctx, c); err != nil {
 			return err
 		}
-		return hidden.Get(store).AutoRequeue(ctx, c.toRequeue...)
+		return store.AutoRequeue(ctx, c.toRequeue...)
 	}, func(err error, now time.Time) {
 		if err != nil {
 			d.failures++

@@ -1,5 +1,5 @@
-// Package host has the options that only the programs of this module can give to a drain. They are a hidden field of
-// drain.Options, which hidden.Set fills. Other programs get the zero value, so their drains leave the process alone.
+// Package host has the options that only the programs of this module can give to a drain. Other programs get
+// the zero value, so their drains leave the process alone.
 package host
 
 import (

@@ -3,7 +3,7 @@
 // of all of them. The rest of weir then sees a section like any other. See docs/operations/environment.md.
 //
 // It knows nothing of sinks. A section needs a dialect in package pasted, the keys that this dialect sets, and options
-// that embed a hidden.Field of secret.InURL.
+// with a secret.InURL.
 package givenurl
 
 import (
@@ -13,7 +13,6 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/pasted"
 	"github.com/weir-agent/weir/internal/setting/secret"
@@ -28,7 +27,8 @@ const (
 // Options are those of a section.
 type Options interface {
 	setting.Options
-	hidden.Owner[secret.InURL]
+	// URLSecret returns where the secret of the URL belongs.
+	URLSecret() *secret.InURL
 	// Check returns all faults, joined. It has no side effects.
 	Check() error
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/pasted"
 	"github.com/weir-agent/weir/internal/setting/secret"
@@ -206,6 +205,6 @@ func (r resolution) keepSecret(d pasted.Destination, value *secret.Live[string])
 				strings.ReplaceAll(name, "_", " "), r.key(key))
 		}
 	}
-	hidden.Set(r.Options, secret.InURL{Name: name, Value: value})
+	*r.Options.URLSecret() = secret.InURL{Name: name, Value: value}
 	return nil
 }

@@ -1,7 +1,7 @@
 package secret
 
-// InURL is the password or token that weir has taken out of a URL. The options of a sink keep it in a hidden.Field,
-// so that no setting has it and nothing prints it. The zero value stands for a URL without a secret.
+// InURL is the password or token that weir has taken out of a URL. It is no setting, so that nothing prints it.
+// The zero value stands for a URL without a secret.
 type InURL struct {
 	// Name is that of the secret which it replaces, such as password for password_file and password_env.
 	Name  string

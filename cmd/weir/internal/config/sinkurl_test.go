@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/givenurl"
 )
@@ -38,7 +37,7 @@ func waysToGive(t *testing.T, sink, address string) map[string][]string {
 // secretInURL returns the secret that the sink would log in with.
 func secretInURL(t *testing.T, s *Sink) string {
 	t.Helper()
-	in := hidden.Get(s.Options().(givenurl.Options))
+	in := s.Options().(givenurl.Options).URLSecret()
 	if in.Value == nil {
 		return ""
 	}

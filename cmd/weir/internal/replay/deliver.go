@@ -12,7 +12,6 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/account"
-	"github.com/weir-agent/weir/internal/base/hidden"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/sinks"
@@ -119,7 +118,7 @@ func (p *Plan) deliverStage(ctx context.Context, shards []*shard, queue *deadlet
 	// The replay reports these in its result, so the drain must not log them.
 	to.Drain.Observer.DeadLettered = func(int, int, string) {}
 	to.Drain.Observer.ItemsDiscarded = func(int, int, string) {}
-	hidden.Set(&to.Drain, host.Options{OwnsProcess: true})
+	to.Drain.Host = host.Options{OwnsProcess: true}
 	d, err := drain.New(shards, to.Sink, queue, to.Drain)
 	if err != nil {
 		return observation{}, err
