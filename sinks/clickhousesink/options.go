@@ -74,7 +74,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("url", &o.URL, "",
 		"clickhouse://user@host:port/database without a password. The default port is 9000, or 9440 with "+
 			"TLS. Required.").Address()
-	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
+	secret.Declare(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	s.Bool("tls", &o.TLS, "Use TLS. Implied by ca_file and cert_file.")
 	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
@@ -119,8 +119,8 @@ func (o *Options) password() secret.Source {
 	return o.InURL.Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv})
 }
 
-func (o *Options) tlsFiles() setup.TLS {
-	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
+func (o *Options) tlsFiles() secret.TLS {
+	return secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 }
 
 func (o *Options) secure() bool { return o.TLS || o.tlsFiles().Set() }

@@ -13,7 +13,6 @@ import (
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/headerfields"
 	"github.com/weir-agent/weir/sinks/internal/httpclient"
-	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -21,7 +20,7 @@ import (
 // official ones parse the text that they have verified.
 
 func (o *Options) declareSigning(s *setting.Section) {
-	setup.DeclareSecret(s, "signing_secret", "the secrets that sign each request, one on each line",
+	secret.Declare(s, "signing_secret", "the secrets that sign each request, one on each line",
 		&o.SigningSecretFile, &o.SigningSecretEnv)
 	s.Text("signing_scheme", &o.SigningScheme, "", "How to sign: standard (Standard Webhooks and Svix), stripe, "+
 		"github, shopify, paddle or slack. Empty: standard, unless signing_header is set.")

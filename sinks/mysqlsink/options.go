@@ -76,7 +76,7 @@ type Options struct {
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
 
-	Columns   *map[string]string
+	Columns   map[string]string
 	TimeField string
 	TimeZone  string
 
@@ -94,7 +94,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("url", &o.URL, "", "mysql://user@host:port/database without a password, or "+
 		"mysql://user@/database?socket=PATH for a Unix socket. Required.").Address()
-	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
+	secret.Declare(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	s.Choice("tls", &o.TLS, "preferred uses TLS if the server offers it, without verifying the server; verify "+
 		"requires TLS and verifies the server; off never uses TLS. ca_file and cert_file turn preferred into verify.",
 		TLSPreferred, TLSVerify, TLSOff)
@@ -143,8 +143,8 @@ func (o *Options) password() secret.Source {
 	return o.InURL.Or("password", secret.Text{File: o.PasswordFile, Env: o.PasswordEnv})
 }
 
-func (o *Options) tlsFiles() setup.TLS {
-	return setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
+func (o *Options) tlsFiles() secret.TLS {
+	return secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile}
 }
 
 // resolve applies defaults to o and validates it.

@@ -35,7 +35,7 @@ type plan struct {
 
 func newPlan(configured *Options, attributes map[string]attribute) *plan {
 	o := *configured
-	p := &plan{name: setup.QuoteTable(o.Table, "`"), attributes: attributes, fields: sqlsink.FieldsOf(*o.Columns)}
+	p := &plan{name: setup.QuoteTable(o.Table, "`"), attributes: attributes, fields: sqlsink.FieldsOf(o.Columns)}
 	payload, hasPayload := p.attribute(o.PayloadColumn)
 	if payload.kind == "json" {
 		o.PayloadType = TypeJSON

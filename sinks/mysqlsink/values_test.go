@@ -26,7 +26,7 @@ func TestValues(t *testing.T) {
 		Alter: "ALTER TABLE t MODIFY v %s", Timestamp: "datetime(6)",
 		Open: func(t *testing.T, columns map[string]string, zone string) sinks.Sink {
 			return sinktest.Open(t, New, Options{
-				URL: server.URL(user), PasswordFile: mysqltest.PasswordFile(t), Table: "t", Columns: &columns,
+				URL: server.URL(user), PasswordFile: mysqltest.PasswordFile(t), Table: "t", Columns: columns,
 				TimeZone: zone, Connections: 1,
 			})
 		},

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/nats-io/nkeys"
 
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -23,7 +24,7 @@ const (
 
 // nkeyOption returns the option that logs in with the seed in a file.
 func nkeyOption(file string) (nats.Option, error) {
-	text, err := setup.ReadFile(file)
+	text, err := secret.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +44,7 @@ func (o *Options) authOptions() ([]nats.Option, error) {
 	}
 	switch {
 	case o.CredentialsFile != "":
-		text, err := setup.ReadFile(o.CredentialsFile)
+		text, err := secret.ReadFile(o.CredentialsFile)
 		if err == nil {
 			_, err = nkeys.ParseDecoratedJWT(text)
 		}

@@ -71,7 +71,7 @@ type Options struct {
 	ConnectTimeout time.Duration
 	Timeout        time.Duration
 
-	Columns   *map[string]string
+	Columns   map[string]string
 	TimeField string
 	TimeZone  string
 
@@ -89,7 +89,7 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Reloadable()
 	s.Text("url", &o.URL, "", "postgres://user@host:port/database?sslmode=verify-full, in libpq's format, without a "+
 		"password. Required.").Address()
-	setup.DeclareSecret(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
+	secret.Declare(s, "password", "the password", &o.PasswordFile, &o.PasswordEnv)
 	s.Text("cert_file", &o.CertFile, "", "Client certificate for mutual TLS (mTLS), PEM.")
 	s.Text("key_file", &o.KeyFile, "", "Private key of the client certificate, PEM.")
 	s.Text("ca_file", &o.CAFile, "",
@@ -146,7 +146,7 @@ func resolve(o Options) (Options, error) {
 	}.Check(f, sqlsink.Options{
 		URL: o.URL, Password: o.password(), Table: o.Table, Fields: o.Columns, TimeField: o.TimeField,
 		TimeZone: o.TimeZone,
-		TLS:      setup.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
+		TLS:      secret.TLS{CertFile: o.CertFile, KeyFile: o.KeyFile, CAFile: o.CAFile},
 		Columns: setup.Columns{
 			ID: o.IDColumn, Payload: o.PayloadColumn, Segment: o.SegmentColumn, Index: o.IndexColumn,
 			Appended: o.AppendedColumn,

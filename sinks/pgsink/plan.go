@@ -45,7 +45,7 @@ func newPlan(o Options, t *table) (*plan, error) {
 		return nil, sqlsink.TableError(section, o.Table, "a crash or failover empties an unlogged table: "+
 			"run ALTER TABLE %s SET LOGGED, or set accept_loss", quote(t.unlogged))
 	}
-	p := &plan{table: t, name: setup.QuoteTable(o.Table, `"`), id: o.IDColumn, fields: sqlsink.FieldsOf(*o.Columns)}
+	p := &plan{table: t, name: setup.QuoteTable(o.Table, `"`), id: o.IDColumn, fields: sqlsink.FieldsOf(o.Columns)}
 	if err := p.chooseColumns(o); err != nil {
 		return nil, err
 	}

@@ -114,7 +114,7 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	if len(valid) == 0 || len(valid) > 1 && size > maxStatementBytes {
 		return sqlsink.Fill(out, sinks.Outcome{Verdict: sinks.Split, Reason: "the batch is larger than 256 MiB"})
 	}
-	if err := sqlsink.ReserveMemory(ctx, b, *s.opts.Columns); err != nil {
+	if err := sqlsink.ReserveMemory(ctx, b, s.opts.Columns); err != nil {
 		return sqlsink.Fill(out, sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: err.Error()})
 	}
 	ctx, a := patience.Begin(ctx, b, s.opts.Timeout, errTimeout)

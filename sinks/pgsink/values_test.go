@@ -23,7 +23,7 @@ func TestValues(t *testing.T) {
 	db := sqltest.Database{
 		Alter: "ALTER TABLE t ALTER v TYPE %s USING NULL", Timestamp: "timestamptz",
 		Open: func(t *testing.T, columns map[string]string, zone string) sinks.Sink {
-			return sinktest.Open(t, New, Options{URL: url, Table: "t", Columns: &columns, TimeZone: zone, Connections: 1})
+			return sinktest.Open(t, New, Options{URL: url, Table: "t", Columns: columns, TimeZone: zone, Connections: 1})
 		},
 		Exec: func(statement string) error {
 			_, err := conn.Exec(t.Context(), statement)

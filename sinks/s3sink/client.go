@@ -12,6 +12,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/system/s3client"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -32,7 +33,7 @@ func (o *Options) read() (files, error) {
 		return f, &setup.ConfigError{Section: section, Err: fmt.Errorf("session_token_file: %w", err)}
 	}
 	if o.CAFile != "" {
-		ca, err := setup.ReadFile(o.CAFile)
+		ca, err := secret.ReadFile(o.CAFile)
 		if err != nil {
 			return f, &setup.ConfigError{Section: section, Err: fmt.Errorf("ca_file: %w", err)}
 		}
@@ -83,7 +84,7 @@ func (s *Sink) replace(c *client) {
 
 func (s *Sink) newClient(ctx context.Context, f files) (*client, error) {
 	o := &s.opts
-	tls, err := setup.TLS{CAFile: o.CAFile}.Config()
+	tls, err := secret.TLS{CAFile: o.CAFile}.Config()
 	if err != nil {
 		return nil, &setup.ConfigError{Section: section, Err: err}
 	}

@@ -37,7 +37,6 @@ import (
 
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
-	"github.com/weir-agent/weir/sinks/setup"
 )
 
 // The values of Options.Format.
@@ -142,8 +141,8 @@ func (o *Options) Declare(s *setting.Section) {
 func (o *Options) declareCredentials(s *setting.Section) {
 	s.Text("access_key", &o.AccessKey, "", "Access key id. Empty: the default AWS credential chain (environment, "+
 		"profile, web identity, container or instance role).")
-	setup.DeclareSecret(s, "secret_key", "the secret access key", &o.SecretKeyFile, &o.SecretKeyEnv)
-	setup.DeclareSecret(s, "session_token",
+	secret.Declare(s, "secret_key", "the secret access key", &o.SecretKeyFile, &o.SecretKeyEnv)
+	secret.Declare(s, "session_token",
 		"the session token for temporary credentials", &o.SessionTokenFile, &o.SessionTokenEnv)
 	s.Text("ca_file", &o.CAFile, "", "Certificate authorities to trust instead of the system's, PEM.")
 }
@@ -163,8 +162,8 @@ func (o *Options) secretKey() secret.Source {
 	return o.InURL.Or("secret_key", secret.Text{File: o.SecretKeyFile, Env: o.SecretKeyEnv})
 }
 
-func (o *Options) sessionToken() setup.Secret {
-	return setup.Secret{File: o.SessionTokenFile, Env: o.SessionTokenEnv}
+func (o *Options) sessionToken() secret.Text {
+	return secret.Text{File: o.SessionTokenFile, Env: o.SessionTokenEnv}
 }
 
 // resolve applies defaults to o and validates it.

@@ -37,17 +37,8 @@ type Remote interface {
 	Close()
 }
 
-// Login holds the client's credentials and trust roots. All fields are optional.
-type Login struct {
-	Password string `json:"password,omitempty"` // for the user in the address
-	// SASL is the mechanism for Kafka: plain (the default), scram-sha-256 or scram-sha-512.
-	SASL string `json:"sasl,omitempty"`
-	// CA replaces the system's trust roots. Cert and Key are a client certificate. All are
-	// PEM-encoded.
-	CA   string `json:"ca,omitempty"`
-	Cert string `json:"cert,omitempty"`
-	Key  string `json:"key,omitempty"`
-}
+// Login holds the client's credentials and trust roots.
+type Login = foreign.Login
 
 // Address is a topic, queue or subject on a server, with the credentials for it.
 type Address struct {
@@ -65,7 +56,7 @@ func (a *Address) String() string {
 
 // ParseAddress parses an address (see the package comment) and validates login against it.
 func ParseAddress(text string, login *Login) (*Address, error) {
-	a, err := foreign.Parse(text, (*foreign.Login)(login))
+	a, err := foreign.Parse(text, login)
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ const (
 
 // parseAMQP1 parses amqp1[+tls]://[USER@]HOST[:PORT]/ADDRESS.
 func parseAMQP1(text string, login *connector.Login) (*foreign.Address, error) {
-	return foreign.Parse(text, (*foreign.Login)(login))
+	return foreign.Parse(text, login)
 }
 
 // amqp1Options describe a link.

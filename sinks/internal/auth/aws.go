@@ -2,7 +2,7 @@ package auth
 
 import (
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/sinks/setup"
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // AWS configures AWS credentials. Without AccessKey, they come from the SDK's default chain.
@@ -18,19 +18,19 @@ type Key struct{ ID, Secret, SessionToken string }
 // Declare declares the settings aws_*.
 func (o *AWS) Declare(s *setting.Section) {
 	s.Text("aws_access_key", &o.AccessKey, "", "AWS access key id. Empty: the default AWS credential chain.")
-	setup.DeclareSecret(s, "aws_secret_key", "the AWS secret key", &o.SecretKeyFile, &o.SecretKeyEnv)
-	setup.DeclareSecret(s, "aws_session_token", "the AWS session token", &o.SessionTokenFile, &o.SessionTokenEnv)
+	secret.Declare(s, "aws_secret_key", "the AWS secret key", &o.SecretKeyFile, &o.SecretKeyEnv)
+	secret.Declare(s, "aws_session_token", "the AWS session token", &o.SessionTokenFile, &o.SessionTokenEnv)
 }
 
 // Set reports whether any setting is made.
 func (o AWS) Set() bool { return o != AWS{} }
 
-func (o AWS) secretKey() setup.Secret {
-	return setup.Secret{File: o.SecretKeyFile, Env: o.SecretKeyEnv}
+func (o AWS) secretKey() secret.Text {
+	return secret.Text{File: o.SecretKeyFile, Env: o.SecretKeyEnv}
 }
 
-func (o AWS) sessionToken() setup.Secret {
-	return setup.Secret{File: o.SessionTokenFile, Env: o.SessionTokenEnv}
+func (o AWS) sessionToken() secret.Text {
+	return secret.Text{File: o.SessionTokenFile, Env: o.SessionTokenEnv}
 }
 
 // Check validates the settings and adds any errors to f. key is the setting that asks for AWS.

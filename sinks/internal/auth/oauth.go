@@ -12,6 +12,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -32,7 +33,7 @@ type OAuth struct {
 func (o *OAuth) Declare(s *setting.Section) {
 	s.Text("oauth_token_url", &o.TokenURL, "", "OAuth 2 token endpoint, for the client credentials grant.").Address()
 	s.Text("oauth_client_id", &o.ClientID, "", "OAuth 2 client id.")
-	setup.DeclareSecret(s, "oauth_client_secret", "the OAuth 2 client secret", &o.SecretFile, &o.SecretEnv)
+	secret.Declare(s, "oauth_client_secret", "the OAuth 2 client secret", &o.SecretFile, &o.SecretEnv)
 	s.Text("oauth_scope", &o.Scope, "", "OAuth 2 scopes, separated by spaces.")
 	s.Text("oauth_audience", &o.Audience, "", "OAuth 2 audience parameter, which some token endpoints require.")
 }
@@ -40,7 +41,7 @@ func (o *OAuth) Declare(s *setting.Section) {
 // Set reports whether any setting is made.
 func (o OAuth) Set() bool { return o != OAuth{} }
 
-func (o OAuth) secret() setup.Secret { return setup.Secret{File: o.SecretFile, Env: o.SecretEnv} }
+func (o OAuth) secret() secret.Text { return secret.Text{File: o.SecretFile, Env: o.SecretEnv} }
 
 // Check validates the settings and adds any errors to f.
 func (o OAuth) Check(f *setting.Faults) {
@@ -75,12 +76,12 @@ type Tokens struct {
 // Tokens returns a source of tokens that connects through conns, and trusts the authorities in caFile
 // beside the system's. It checks that the secret can be read.
 func (o OAuth) Tokens(section, caFile string, conns *setup.Conns) (*Tokens, error) {
-	return NewTokens(o, section, Extra{TLS: setup.TLS{CAFile: caFile}}, conns)
+	return NewTokens(o, section, Extra{TLS: secret.TLS{CAFile: caFile}}, conns)
 }
 
 // Extra is what a token request may have beyond the settings that all sinks share.
 type Extra struct {
-	TLS    setup.TLS
+	TLS    secret.TLS
 	Params map[string]string
 	// CertOptional has a request repeated without the client certificate, if the endpoint may have refused that.
 	CertOptional bool

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/explain"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -141,7 +142,7 @@ func (t *Tokens) tlsConfig() (*tls.Config, error) {
 	}
 	caFile := t.extra.TLS.CAFile
 	if system, err := x509.SystemCertPool(); err == nil && caFile != "" {
-		if ca, err := setup.ReadFile(caFile); err == nil && system.AppendCertsFromPEM(ca) {
+		if ca, err := secret.ReadFile(caFile); err == nil && system.AppendCertsFromPEM(ca) {
 			config.RootCAs = system
 		}
 	}

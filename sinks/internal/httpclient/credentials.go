@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -61,7 +62,7 @@ func (s *Options) readFiles() (credentialFiles, error) {
 		if one.path == "" {
 			continue
 		}
-		data, err := setup.ReadFile(one.path)
+		data, err := secret.ReadFile(one.path)
 		if err != nil {
 			all = append(all, fmt.Errorf("%s.%s: %w", s.Section, one.key, err))
 		}
@@ -74,7 +75,7 @@ func (s *Options) readFiles() (credentialFiles, error) {
 	}
 	f.headers = map[string]string{}
 	for name, path := range s.HeaderFiles {
-		data, err := setup.ReadFile(path)
+		data, err := secret.ReadFile(path)
 		if err != nil {
 			all = append(all, fmt.Errorf("%s.header_files: %s: %w", s.Section, name, err))
 		}
@@ -175,7 +176,7 @@ func (c *credentials) addProxySecrets() {
 }
 
 // tlsFiles returns the TLS files that could be read. readFiles reports the others.
-func (s *Options) tlsFiles(f credentialFiles) (t setup.TLS) {
+func (s *Options) tlsFiles(f credentialFiles) (t secret.TLS) {
 	if len(f.cert) > 0 && len(f.key) > 0 {
 		t.CertFile, t.KeyFile = s.CertFile, s.KeyFile
 	}

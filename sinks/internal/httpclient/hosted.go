@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/setup"
@@ -15,7 +16,7 @@ import (
 // openHosted creates the source of tokens or keys.
 func (s *Client) openHosted() (err error) {
 	if s.cfg.OAuth.Set() {
-		extra := auth.Extra{TLS: setup.TLS{CAFile: s.cfg.CAFile}, Params: s.cfg.OAuthParams}
+		extra := auth.Extra{TLS: secret.TLS{CAFile: s.cfg.CAFile}, Params: s.cfg.OAuthParams}
 		if s.cfg.OAuthWithCert {
 			extra.TLS.CertFile = s.cfg.CertFile
 			extra.TLS.KeyFile = s.cfg.KeyFile

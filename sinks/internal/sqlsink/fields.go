@@ -16,13 +16,9 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// DeclareFields declares the settings columns, time_field and time_zone. The table is behind a pointer so that a
-// sink's Options can be compared.
-func DeclareFields(s *setting.Section, columns **map[string]string, timeField, zone *string) {
-	if *columns == nil {
-		*columns = new(map[string]string)
-	}
-	s.Map("columns", *columns, "Mapping from column names to record fields, as a table like { customer = "+
+// DeclareFields declares the settings columns, time_field and time_zone.
+func DeclareFields(s *setting.Section, columns *map[string]string, timeField, zone *string) {
+	s.Map("columns", columns, "Mapping from column names to record fields, as a table like { customer = "+
 		`"{.customer.id}", at = "{time}" }. If this is set, the column named payload is optional.`)
 	field.DeclareTime(s, timeField, zone)
 }
@@ -30,11 +26,8 @@ func DeclareFields(s *setting.Section, columns **map[string]string, timeField, z
 func (d Dialect) checkFields(f *setting.Faults, o Options) {
 	field.CheckTime(f, o.TimeField)
 	field.CheckZone(f, o.TimeZone)
-	if o.Fields == nil {
-		return
-	}
 	own := []string{o.Columns.ID, o.Columns.Payload, o.Columns.Segment, o.Columns.Index, o.Columns.Appended}
-	for name, text := range *o.Fields {
+	for name, text := range o.Fields {
 		t, err := field.Parse(text)
 		switch {
 		case name == "" || len(name) > d.MaxNameBytes || strings.Contains(name, "\x00"):

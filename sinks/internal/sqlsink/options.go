@@ -38,11 +38,11 @@ type Dialect struct {
 type Options struct {
 	URL      string
 	Password secret.Source
-	TLS      setup.TLS
+	TLS      secret.TLS
 	Table    string
 	Columns  setup.Columns
-	// Fields is the setting columns. It may be nil.
-	Fields    *map[string]string
+	// Fields is the setting columns.
+	Fields    map[string]string
 	TimeField string
 	TimeZone  string
 }

@@ -14,10 +14,16 @@ import (
 	"strings"
 )
 
-// Login has the fields of connector.Login.
+// Login holds the client's credentials and trust roots. All fields are optional.
 type Login struct {
-	Password, SASL string
-	CA, Cert, Key  string
+	Password string `json:"password,omitempty"` // for the user in the address
+	// SASL is the mechanism for Kafka: plain (the default), scram-sha-256 or scram-sha-512.
+	SASL string `json:"sasl,omitempty"`
+	// CA replaces the system's trust roots. Cert and Key are a client certificate. All are
+	// PEM-encoded.
+	CA   string `json:"ca,omitempty"`
+	Cert string `json:"cert,omitempty"`
+	Key  string `json:"key,omitempty"`
 }
 
 // Address is a topic, queue or subject on a server, with the credentials for it.

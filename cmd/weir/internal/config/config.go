@@ -24,9 +24,9 @@ import (
 	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/system/secretfile"
-	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/sources/tlssource"
 	"github.com/weir-agent/weir/wab"
 )
@@ -79,7 +79,7 @@ type WAB struct {
 	WriterIdleTime time.Duration
 
 	Compression string
-	Key         setup.Secret
+	Key         secret.Text
 	KeyCommand  []string // prints the keys
 	Attest      bool
 }
@@ -223,7 +223,7 @@ func (w *WAB) declare(s *setting.Section) {
 		"once they can be read.").AtLeast(time.Millisecond)
 	s.Choice("compression", &w.Compression, "Compression of the WAL and the dead letters: none or zstd.",
 		"none", "zstd")
-	setup.DeclareSecret(s, "key", "the keys that encrypt the WAL and the dead letters, 64 hex digits per line",
+	secret.Declare(s, "key", "the keys that encrypt the WAL and the dead letters, 64 hex digits per line",
 		&w.Key.File, &w.Key.Env)
 	s.Key("key_file").Help = "File with the keys that encrypt the WAL and the dead letters, 64 hex digits per line, " +
 		"or credential:NAME for a systemd credential. The first key encrypts. A reload reads the keys again, but " +
@@ -314,7 +314,7 @@ func (c *Config) Check(l *setting.Loader) {
 	l.If(c.WAB.Key.File != "" && c.WAB.Key.Env != "", "wab.key_file", "conflicts with key_env: set only one")
 	l.If(len(c.WAB.KeyCommand) > 0 && c.WAB.Key.Set(), "wab.key_command",
 		"conflicts with key_file and key_env: set only one")
-	if path, err := setup.Path(c.WAB.Key.File); err == nil {
+	if path, err := secret.Path(c.WAB.Key.File); err == nil {
 		err = secretfile.CheckEncoding(path)
 		l.If(err != nil, "wab.key_file", "%w", err)
 	}

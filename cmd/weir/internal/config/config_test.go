@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/httpsink"
-	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/sinks/weidasink"
 )
 
@@ -373,9 +373,9 @@ func TestEncryptionKeySources(t *testing.T) {
 		wab   WAB
 		fails string
 	}{
-		"file":                  {WAB{Key: setup.Secret{File: filepath.Join(dir, "key")}}, ""},
-		"variable":              {WAB{Key: setup.Secret{Env: "KEY_OF_THE_LOG"}}, ""},
-		"credential":            {WAB{Key: setup.Secret{File: "credential:key"}}, ""},
+		"file":                  {WAB{Key: secret.Text{File: filepath.Join(dir, "key")}}, ""},
+		"variable":              {WAB{Key: secret.Text{Env: "KEY_OF_THE_LOG"}}, ""},
+		"credential":            {WAB{Key: secret.Text{File: "credential:key"}}, ""},
 		"program":               {WAB{KeyCommand: []string{"cat", filepath.Join(dir, "key")}}, ""},
 		"program that fails":    {WAB{KeyCommand: []string{"sh", "-c", "echo " + key + "; exit 3"}}, "exit status 3"},
 		"program without a key": {WAB{KeyCommand: []string{"true"}}, "it printed no key"},

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/storage/segment"
-	"github.com/weir-agent/weir/sinks/setup"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -29,7 +29,7 @@ func (k Keyring) IDs() (ids []uint32) {
 
 // RereadKeys reads the keys again. It leaves a pipe alone, which would block.
 func RereadKeys(w *config.WAB) ([][]byte, error) {
-	if path, err := setup.Path(w.Key.File); err == nil && path != "" {
+	if path, err := secret.Path(w.Key.File); err == nil && path != "" {
 		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 			return nil, errors.New("wab.key_file: only a regular file can be read again")
 		}

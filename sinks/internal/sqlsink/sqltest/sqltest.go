@@ -17,8 +17,8 @@ func orders() sinks.Batch {
 }
 
 // Columns returns the setting columns for the orders.
-func Columns() *map[string]string {
-	return &map[string]string{
+func Columns() map[string]string {
+	return map[string]string{
 		"n": "{.n}", "who": "{.who.name}", "at": "{.at}", "paid": "{.paid|false}", "tags": "{.tags}",
 	}
 }
