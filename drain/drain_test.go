@@ -229,10 +229,10 @@ func TestDeliversInOrder(t *testing.T) {
 	})
 }
 
-// inOrder makes a script a sinks.InOrder sink.
+// inOrder gives a script the ability InOrder.
 type inOrder struct{ *script }
 
-func (inOrder) InOrder() bool { return true }
+func (inOrder) Abilities() sinks.Abilities { return sinks.Abilities{InOrder: true} }
 
 // Later batches are faster here, so they would arrive first if several were in flight.
 func TestInOrderSinkGetsOneBatchAtATime(t *testing.T) {

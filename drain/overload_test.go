@@ -28,8 +28,8 @@ type limited struct {
 	refused  int // requests
 }
 
-func (e *limited) OneByOne() bool { return e.single }
-func (e *limited) Close() error   { return nil }
+func (e *limited) Abilities() sinks.Abilities { return sinks.Abilities{OneByOne: e.single} }
+func (e *limited) Close() error               { return nil }
 
 // take handles one request of n records.
 func (e *limited) take(n int) sinks.Outcome {

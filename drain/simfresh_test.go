@@ -165,7 +165,7 @@ func TestFreshFirstKeepsOrderedStreamsAndBoundsItsRanges(t *testing.T) {
 		}
 		for round := range 12 {
 			s.trickle(100, 3*time.Second)
-			if ranges := len(s.views[0].(rangingShard).Finished()); ranges > 700 {
+			if ranges := len(s.views[0].Finished()); ranges > 700 {
 				t.Fatalf("the cursor has %d ranges", ranges)
 			}
 			if round%2 == 0 {

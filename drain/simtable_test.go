@@ -275,17 +275,3 @@ func TestTheStatsSayWhatIsConfirmedAlsoBeforeADrainRuns(t *testing.T) {
 		}
 	})
 }
-
-func TestAShardWithOnlyTheExportedMethodsIsConfirmed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newSim(t, 1, simConfig{shards: 1}, &simEndpoint{latency: 30 * time.Millisecond})
-		defer s.close()
-		s.views[0] = struct{ drain.Shard }{s.views[0]}
-		s.push(0, "small", nil, nil, nil)
-		s.start()
-		defer s.halt()
-		if !s.until(time.Minute, func() bool { return s.backlog() == 0 }) || len(s.missing()) > 0 {
-			t.Errorf("%d records are in the log, and %d are missing", s.backlog(), len(s.missing()))
-		}
-	})
-}

@@ -22,21 +22,14 @@ func inOrdersOf(t *testing.T, seed uint64, n int, run func(*testing.T)) {
 	}
 }
 
-type rangingShard interface {
-	drain.Shard
-	Finished() []wab.Range
-	ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range)
-	SegmentStates(limit int) []wab.SegmentState
-}
-
 // scheduledShard keeps the log's save of one confirm from racing with the next confirm. The goroutines of the
 // log take no turns here.
 type scheduledShard struct {
-	rangingShard
+	drain.Shard
 	scheduler *turntest.Scheduler
 }
 
 func (s scheduledShard) ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range) {
-	s.rangingShard.ConfirmRanges(pos, marks, finished)
+	s.Shard.ConfirmRanges(pos, marks, finished)
 	s.scheduler.AwaitOthers()
 }

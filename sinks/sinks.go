@@ -25,7 +25,8 @@ type Sink interface {
 // Abilities is what a sink can do beside Deliver, and how it wants to be called. The zero value is a sink
 // that sends each batch as one request.
 type Abilities struct {
-	// OneByOne says that each record is a request of its own, so a failure concerns that record alone.
+	// OneByOne says that each record is a request of its own, so a failure concerns that record alone. Such a
+	// sink gets smaller batches while the endpoint is throttling it.
 	OneByOne bool
 	// InOrder asks for small batches, one at a time for each shard.
 	InOrder bool
@@ -118,31 +119,12 @@ type Stream struct {
 // one, if it passes on the fields of each Batch.
 type Able interface{ Abilities() Abilities }
 
-// OneByOne is a short way to declare Abilities.OneByOne. Such a sink gets smaller batches while the
-// endpoint is throttling it.
-type OneByOne interface{ OneByOne() bool }
-
-// InOrder is a short way to declare Abilities.InOrder.
-type InOrder interface{ InOrder() bool }
-
-// KeepsOrder is a short way to declare Abilities.KeepsOrder.
-type KeepsOrder interface{ KeepsOrder() bool }
-
-// AbilitiesOf returns the abilities that s declares. The short ways take precedence.
-func AbilitiesOf(s Sink) (a Abilities) {
+// AbilitiesOf returns the abilities that s declares.
+func AbilitiesOf(s Sink) Abilities {
 	if s, ok := s.(Able); ok {
-		a = s.Abilities()
+		return s.Abilities()
 	}
-	if s, ok := s.(OneByOne); ok {
-		a.OneByOne = s.OneByOne()
-	}
-	if s, ok := s.(InOrder); ok {
-		a.InOrder = s.InOrder()
-	}
-	if s, ok := s.(KeepsOrder); ok {
-		a.KeepsOrder = s.KeepsOrder()
-	}
-	return a
+	return Abilities{}
 }
 
 // Batch is the input of one Deliver call: records of one shard, in their order.
@@ -159,14 +141,20 @@ type Batch struct {
 	Serial bool
 	// KeepOrder says that no record may be delivered after one that is not.
 	KeepOrder bool
-	// Monitor is the caller's end of Progress and Stopping. It may be nil.
+	// Monitor is the caller's end of the methods of Batch. It may be nil.
 	Monitor Monitor
 }
 
-// Monitor follows a call to Deliver. Its methods are those of Batch, and are safe for concurrent use.
+// Monitor follows a call to Deliver. Its methods are those of Batch, and are safe for concurrent use. A Monitor that
+// needs only some of them can embed an empty Batch.
 type Monitor interface {
 	Progress()
 	Stopping() bool
+	Sent(link any, total int64)
+	Uploading()
+	AwaitRequest(ctx context.Context) error
+	AllowRetry() bool
+	IsOrdered() bool
 }
 
 // Progress reports that bytes were sent or an answer arrived, which puts off the caller's timeout.
@@ -179,6 +167,36 @@ func (b Batch) Progress() {
 // Stopping reports whether the caller wants the call to end. A sink that makes several requests asks after
 // each, and leaves the remaining records Unsent.
 func (b Batch) Stopping() bool { return b.Monitor != nil && b.Monitor.Stopping() }
+
+// Sent reports how many bytes a link has carried in all, which lets the caller tell a slow link from an outage. link
+// is comparable, and only identifies it.
+func (b Batch) Sent(link any, total int64) {
+	if b.Monitor != nil {
+		b.Monitor.Sent(link, total)
+	}
+}
+
+// Uploading reports that a slow upload is making progress.
+func (b Batch) Uploading() {
+	if b.Monitor != nil {
+		b.Monitor.Uploading()
+	}
+}
+
+// AwaitRequest blocks until the caller's rate limit allows the next request. It fails only if ctx is done.
+func (b Batch) AwaitRequest(ctx context.Context) error {
+	if b.Monitor == nil {
+		return nil
+	}
+	return b.Monitor.AwaitRequest(ctx)
+}
+
+// AllowRetry reports whether a failed request may be repeated within the call.
+func (b Batch) AllowRetry() bool { return b.Monitor == nil || b.Monitor.AllowRetry() }
+
+// IsOrdered reports whether the records must stay in order with those of other calls. A sink with several
+// destinations then keeps to one.
+func (b Batch) IsOrdered() bool { return b.Monitor != nil && b.Monitor.IsOrdered() }
 
 // Verdict classifies the result of sending one record.
 type Verdict uint8

@@ -18,8 +18,6 @@ import (
 // Cursor is a sink's view of a shard: a *wab.Shard or a *fanout.Consumer.
 type Cursor interface {
 	drain.Shard
-	Finished() []wab.Range
-	ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range)
 	ConfirmWithNote(pos wab.Position, marks []wab.Position, finished []wab.Range, note cursorfile.Note)
 	Note() cursorfile.Note
 	SegmentStates(limit int) []wab.SegmentState

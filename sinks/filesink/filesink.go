@@ -191,8 +191,8 @@ func (o *output) useJournal(opts Options) (release func() error, err error) {
 	}, nil
 }
 
-// KeepsOrder implements sinks.KeepsOrder.
-func (s *Sink) KeepsOrder() bool { return true }
+// Abilities implements sinks.Able.
+func (s *Sink) Abilities() sinks.Abilities { return sinks.Abilities{KeepsOrder: true} }
 
 // Deliver writes the records of b and returns when they are on stable storage. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {

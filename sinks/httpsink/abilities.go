@@ -15,10 +15,12 @@ import (
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
 	a := sinks.Abilities{
-		OneByOne: s.OneByOne(), InOrder: s.InOrder(), KeepsOrder: s.KeepsOrder(), ReportsProgress: true,
+		OneByOne: s.cfg.oneByOne(), ReportsProgress: true,
 		FieldFallbacks: s.cfg.fields.Fallbacks, PerSender: s.cfg.perSender,
 		UnmatchedFields: s.cfg.fields.Unmatched, Check: s.check, Timeout: s.cfg.Timeout,
 	}
+	// A request with several records keeps their order if it is accepted or refused as a whole.
+	a.KeepsOrder = !a.OneByOne && s.cfg.Partial == PartialNone && !s.cfg.traits.KeepsPart
 	if a.OneByOne {
 		a.IgnoresBatchKey = true
 		a.Parallel = s.cfg.parallel
@@ -27,6 +29,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 	}
 	if s.cfg.Format == FormatRequest {
 		a.TakesRequests = true
+		a.InOrder = s.cfg.Concurrency == 1 // the default, because stored requests may depend on each other
 		a.Stream = opening.Streams(s.cfg.streamOf)
 	}
 	if s.cfg.ordered {

@@ -95,7 +95,7 @@ func TestStoredRequestsKeepTheirOrder(t *testing.T) {
 		}
 	})
 	s := sinktest.Open(t, New, Options{URL: e.URL, Format: FormatRequest})
-	if !s.InOrder() {
+	if !s.Abilities().InOrder {
 		t.Error("the drain may send several batches at once")
 	}
 	wantOutcomes(t, s.Deliver(t.Context(), stored(t, "/", nil, "a", "b", "c", "d")),

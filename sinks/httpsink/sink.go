@@ -86,19 +86,6 @@ func (s *Sink) Reload() error {
 	return s.cfg.signingError(err)
 }
 
-// OneByOne reports whether each record is sent in a separate request.
-func (s *Sink) OneByOne() bool { return s.cfg.oneByOne() }
-
-// InOrder reports whether the sink preserves record order. By default it does for stored requests,
-// which may depend on each other.
-func (s *Sink) InOrder() bool { return s.cfg.Format == FormatRequest && s.cfg.Concurrency == 1 }
-
-// KeepsOrder reports whether a request with several records is accepted or refused as a whole, so
-// that batches may be used where no record may overtake another.
-func (s *Sink) KeepsOrder() bool {
-	return !s.cfg.oneByOne() && s.cfg.Partial == PartialNone && !s.cfg.traits.KeepsPart
-}
-
 // Deliver makes one attempt for each record of b. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	s.streak.Begin(s.client.Renew)

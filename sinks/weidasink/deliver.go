@@ -47,7 +47,7 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 	defer cancel(nil)
 	a := &attempt{sink: s, batch: b, ctx: ctx, out: make([]sinks.Outcome, len(b.Records))}
 	a.timer = flow.NewWatch(b.Progress, s.set.Timeout, a.poll, func() { cancel(errNoProgress) })
-	a.timer.OnSlowUpload(flow.MeterOf(b.Monitor).Uploading)
+	a.timer.OnSlowUpload(b.Uploading)
 	a.timer.Start(time.Now())
 	defer a.timer.Stop()
 	for i := range b.Records {
@@ -96,7 +96,7 @@ func (a *attempt) write(t *weida.OutgoingTransfer, body []byte) (err error) {
 
 // poll is the function of the flow.Watch.
 func (a *attempt) poll() (moved, sent bool) {
-	flow.MeterOf(a.batch.Monitor).Sent(a.sink, a.sink.written.Load())
+	a.batch.Sent(a.sink, a.sink.written.Load())
 	return a.wrote.Swap(false), !a.writing.Load()
 }
 

@@ -33,7 +33,5 @@ func (a *attempt) keepOnlyFirst() {
 
 // isOrdered reports whether the records must go to the same receiver as those of earlier calls.
 func (a *attempt) isOrdered() bool {
-	drain, ok := a.batch.Monitor.(interface{ IsOrdered() bool })
-	drainKeepsOrder := ok && drain.IsOrdered()
-	return drainKeepsOrder || a.batch.KeepOrder || a.sink.set.MaxInFlight == 1
+	return a.batch.IsOrdered() || a.batch.KeepOrder || a.sink.set.MaxInFlight == 1
 }

@@ -16,8 +16,7 @@ import (
 // so this bounds what a kill repeats if the endpoint suddenly slows down.
 const serialTime = 250 * time.Millisecond
 
-// call is a call to Sink.Deliver. Its exported methods implement sinks.Monitor, httpclient.Gate and flow.Meter,
-// and run on the sink's goroutines.
+// call is a call to Sink.Deliver. Its exported methods implement sinks.Monitor, and run on the sink's goroutines.
 type call struct {
 	permit    *pace.Permit
 	sender    *Sender

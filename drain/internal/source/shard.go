@@ -6,29 +6,23 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Shard is the least that a shard must offer. It has the methods of drain.Shard.
+// Shard is the least that a shard must offer. See wab.Shard for the methods.
 type Shard interface {
 	Cursor() (wab.Position, []wab.Position)
-	Confirm(pos wab.Position, marks []wab.Position)
+	Finished() []wab.Range
+	ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range)
 	StoreCursor() error
 	NewReader(from wab.Position) *wab.Reader
+	SegmentStates(limit int) []wab.SegmentState
 	Stats() wab.Stats
 }
 
-// cursor is all that the drain asks of a shard. The released interface Shard cannot grow, so cursorOf supplies
-// whatever a caller's shard lacks.
+// cursor is all that the drain asks of a shard. A plain *wab.Shard keeps no tally and has one route, so cursorOf
+// supplies what a shard lacks.
 type cursor interface {
 	Shard
-	ranging
 	counting
 	rerouting
-}
-
-// ranging lets the drain work ahead of the cursor. See wab.Shard for the methods.
-type ranging interface {
-	Finished() []wab.Range
-	ConfirmRanges(pos wab.Position, marks []wab.Position, finished []wab.Range)
-	SegmentStates(limit int) []wab.SegmentState
 }
 
 // counting keeps a tally.
@@ -49,19 +43,15 @@ type rerouting interface {
 	Rewound(pos wab.Position) bool
 }
 
-var _ ranging = (*wab.Shard)(nil)
-
 type completedShard struct {
 	Shard
-	ranging
 	counting
 	rerouting
 }
 
 func cursorOf(s Shard) cursor {
 	c := completedShard{Shard: s}
-	c.ranging = ownOr[ranging](s, noRanging{s})
-	c.counting = ownOr[counting](s, noCounting{c.ranging})
+	c.counting = ownOr[counting](s, noCounting{s})
 	c.rerouting = ownOr[rerouting](s, noRerouting{})
 	return c
 }
@@ -74,21 +64,7 @@ func ownOr[T any](s Shard, substitute T) T {
 	return substitute
 }
 
-// noRanging forgets what is finished after the cursor, and knows only the newest segment.
-type noRanging struct{ shard Shard }
-
-func (noRanging) Finished() []wab.Range { return nil }
-
-func (n noRanging) ConfirmRanges(pos wab.Position, marks []wab.Position, _ []wab.Range) {
-	n.shard.Confirm(pos, marks)
-}
-
-func (n noRanging) SegmentStates(int) []wab.SegmentState {
-	end := n.shard.Stats().Committed
-	return []wab.SegmentState{{Number: end.Segment, Records: end.Index}}
-}
-
-type noCounting struct{ shard ranging }
+type noCounting struct{ shard Shard }
 
 func (n noCounting) Settle(pos wab.Position, marks []wab.Position, finished []wab.Range, _ []tally.Outcome) {
 	n.shard.ConfirmRanges(pos, marks, finished)

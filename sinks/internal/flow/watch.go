@@ -6,6 +6,10 @@ import (
 	"time"
 )
 
+// slowUpload is for how long a request must have been sending to count as a slow upload. A request to an endpoint that
+// hangs also sends its bytes, but has done so by the first or second poll.
+const slowUpload = 3 * time.Second
+
 const (
 	// pollInterval is how often a Watch looks for progress, if its limit is four times that or more.
 	pollInterval = time.Second

@@ -2,7 +2,7 @@
 // timeouts, and turns a response into an outcome (docs/sinks/http.md, "Responses").
 //
 // Within an attempt, a request is retried up to twice in under two seconds after a broken connection, a 502
-// or an isolated 503, if the Gate allows it. A success counts only if it arrives after the whole request was sent.
+// or an isolated 503, if the drain allows it. A success counts only if it arrives after the whole request was sent.
 package httpclient
 
 import (
@@ -19,7 +19,6 @@ import (
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/auth"
 	"github.com/weir-agent/weir/sinks/internal/explain"
-	"github.com/weir-agent/weir/sinks/internal/flow"
 	"github.com/weir-agent/weir/sinks/internal/renew"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -108,9 +107,7 @@ func (s *Client) Close() {
 // Attempt has the connections and credentials of one Deliver call. It is safe for concurrent use.
 type Attempt struct {
 	owner     *Client
-	progress  func()
-	meter     flow.Meter
-	gate      Gate
+	monitor   sinks.Monitor // never nil
 	pool      *connPool
 	client    *http.Client
 	creds     *credentials
@@ -122,8 +119,8 @@ type Attempt struct {
 func (s *Client) Begin(b sinks.Batch) *Attempt {
 	pool, creds, err := s.acquirePool(time.Now())
 	return &Attempt{
-		owner: s, progress: b.Progress, gate: gateOf(b), pool: pool, client: pool.client, creds: creds,
-		secrets: creds.secrets, reloadErr: err, meter: flow.MeterOf(b.Monitor),
+		owner: s, monitor: b, pool: pool, client: pool.client, creds: creds,
+		secrets: creds.secrets, reloadErr: err,
 	}
 }
 

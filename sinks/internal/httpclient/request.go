@@ -55,7 +55,6 @@ type Call struct {
 // exchange tracks one request across its retries.
 type exchange struct {
 	owner   *Client
-	gate    Gate
 	started time.Time
 	retries int
 	upload
@@ -88,11 +87,11 @@ func (w *Worker) begin(b *Body) {
 
 // prepare creates the shared context, timer and client.
 func (w *Worker) prepare() {
-	x := &exchange{owner: w.owner, gate: w.gate}
-	x.meter = w.meter
+	x := &exchange{owner: w.owner}
+	x.monitor = w.monitor
 	ctx, cancel := context.WithCancelCause(w.parent)
-	w.timer = flow.NewWatch(w.progress, w.owner.cfg.Timeout, x.poll, func() { cancel(errTimeout) })
-	w.timer.OnSlowUpload(w.meter.Uploading)
+	w.timer = flow.NewWatch(w.monitor.Progress, w.owner.cfg.Timeout, x.poll, func() { cancel(errTimeout) })
+	w.timer.OnSlowUpload(w.monitor.Uploading)
 	w.ctx, w.cancel, w.x = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GotConn: func(info httptrace.GotConnInfo) {
 			x.gotConn(info.Conn)
@@ -117,7 +116,7 @@ func (w *Worker) End() {
 // roundTrip is send for a request that is authorized.
 func (w *Worker) roundTrip(c Call) (o sinks.Outcome, respBody []byte) {
 	cfg := &w.owner.cfg
-	if err := w.gate.AwaitRequest(w.parent); err != nil {
+	if err := w.monitor.AwaitRequest(w.parent); err != nil {
 		o = w.Failed(err)
 		o.Unsent = true
 		return o, nil
@@ -156,7 +155,7 @@ func (w *Worker) roundTrip(c Call) (o sinks.Outcome, respBody []byte) {
 		o.Unsent = w.x.connection() == nil
 		return o, nil
 	}
-	w.progress()
+	w.monitor.Progress()
 	w.ResponseHeader = resp.Header
 	w.timer.Within(cfg.AnswerTimeout)
 	o, respBody = w.readResponse(resp, c.NeedBody)
@@ -187,7 +186,7 @@ func (x *exchange) shouldRetry(ctx context.Context, resp *http.Response, err err
 		now := time.Now().UnixNano()
 		again = now-x.owner.last503.Swap(now) > int64(isolated503Gap)
 	}
-	again = again && x.gate.AllowRetry()
+	again = again && x.monitor.AllowRetry()
 	if again {
 		x.retries++
 		if resp != nil { // draining the body could block forever

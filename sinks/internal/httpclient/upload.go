@@ -5,13 +5,14 @@ import (
 	"net"
 	"sync"
 
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/internal/flow"
 )
 
 // upload follows the bytes of one request, for a flow.Watch. The kernel accepts megabytes at once, so
 // it counts what the peer acknowledges. It is safe for concurrent use.
 type upload struct {
-	meter flow.Meter
+	monitor sinks.Monitor
 
 	mu   sync.Mutex
 	body *Body
@@ -66,7 +67,7 @@ func (u *upload) poll() (moved, sent bool) {
 		u.read = read
 	}
 	acked := written - queued
-	u.meter.Sent(link, acked)
+	u.monitor.Sent(link, acked)
 	sent = complete && acked >= u.end
 	moved = (!sent || u.pending) && (offset != u.offset || acked > u.acked && (queued > 0 || complete))
 	u.offset, u.acked, u.pending = offset, acked, !sent

@@ -10,10 +10,12 @@ import (
 	"github.com/weir-agent/weir/sinks"
 )
 
-type progressCounter struct{ calls atomic.Int64 }
+type progressCounter struct {
+	sinks.Batch
+	calls atomic.Int64
+}
 
-func (c *progressCounter) Progress()      { c.calls.Add(1) }
-func (c *progressCounter) Stopping() bool { return false }
+func (c *progressCounter) Progress() { c.calls.Add(1) }
 
 func TestConnectingHasItsOwnTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

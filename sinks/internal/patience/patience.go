@@ -24,7 +24,7 @@ type Attempt struct {
 	cancel  context.CancelCauseFunc
 	timeout error // the cause of ctx after a timeout
 	watch   *flow.Watch
-	meter   flow.Meter
+	monitor sinks.Monitor
 	sending atomic.Bool
 	busy    atomic.Bool // it waits for a slot, or connects
 	answers atomic.Bool // an answer has arrived since the last poll
@@ -46,12 +46,12 @@ type link struct {
 // Begin starts an attempt at b. The context is canceled with cause after limit without progress.
 // The caller must call End.
 func Begin(ctx context.Context, b sinks.Batch, limit time.Duration, cause error) (context.Context, *Attempt) {
-	a := &Attempt{timeout: cause, meter: flow.MeterOf(b.Monitor)}
+	a := &Attempt{timeout: cause, monitor: b}
 	a.ctx, a.cancel = context.WithCancelCause(ctx)
 	a.watch = flow.NewWatch(b.Progress, limit, a.poll, func() { a.cancel(cause) })
 	a.watch.OnSlowUpload(func() {
 		if !a.busy.Load() { // the wait for a slot puts off the timeout, but moves no bytes
-			a.meter.Uploading()
+			a.monitor.Uploading()
 		}
 	})
 	a.watch.Start(time.Now())
@@ -187,7 +187,7 @@ func (a *Attempt) poll() (moved, sent bool) {
 	for _, l := range linksOf(a.conns()) {
 		written, queued, _ := l.Counts()
 		was, acked := a.links[l], written-queued
-		a.meter.Sent(l, acked)
+		a.monitor.Sent(l, acked)
 		a.links[l] = link{was.first, acked, queued > 0}
 		if was.acked-was.first >= a.budget {
 			continue

@@ -145,16 +145,16 @@ func isFromApplication(status int) bool {
 func deliverOnce(ctx context.Context, sink sinks.Sink, batch []record.Record, timeout time.Duration) sinks.Outcome {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	w := watchdog{time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) }), timeout}
+	w := watchdog{timer: time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) }), timeout: timeout}
 	defer w.timer.Stop()
 	return sink.Deliver(ctx, sinks.Batch{Records: batch, Key: record.BatchKey(batch), Attempt: 1, Monitor: w})[0]
 }
 
 // watchdog is the sinks.Monitor of deliverOnce.
 type watchdog struct {
-	timer   *time.Timer
-	timeout time.Duration
+	sinks.Batch // empty, for the other methods
+	timer       *time.Timer
+	timeout     time.Duration
 }
 
-func (w watchdog) Progress()    { w.timer.Reset(w.timeout) }
-func (watchdog) Stopping() bool { return false }
+func (w watchdog) Progress() { w.timer.Reset(w.timeout) }

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/delivery/sinktimeout"
 	"github.com/weir-agent/weir/internal/setting"
-	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/httpsink"
 )
 
 // sinkDrain is the [sink.drain] section.
@@ -59,7 +59,7 @@ func (s *Sink) drainKey(key string) string {
 
 // oneByOne reports whether s sends each record in a request of its own.
 func (s *Sink) oneByOne() bool {
-	o, ok := s.byType[s.Type].Options.(sinks.OneByOne)
+	o, ok := s.byType[s.Type].Options.(*httpsink.Options)
 	return ok && o.OneByOne()
 }
 
