@@ -3,6 +3,7 @@
 package pgurl
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
@@ -10,8 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // Config reads the password and TLS files and returns the configuration for one connection. An error begins with the
@@ -21,31 +20,11 @@ func (l Login) Config() (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, fmt.Errorf("password_file: %w", err)
 	}
-	files, err := newTLSFiles(l.TLS)
-	defer files.remove()
+	files, err := l.TLS.Config()
 	if err != nil {
 		return nil, err
 	}
-	address, sep := l.URL, "?"
-	if strings.Contains(address, "?") {
-		sep = "&"
-	}
-	for _, p := range []struct{ setting, key, value string }{
-		{"ca_file", "sslrootcert", files.CAFile},
-		{"cert_file", "sslcert", files.CertFile},
-		{"key_file", "sslkey", files.KeyFile},
-		{"url", "sslmode", l.sslMode()},
-	} {
-		value, err := secret.Path(p.value)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", p.setting, err)
-		}
-		if value != "" {
-			address += sep + p.key + "=" + strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
-			sep = "&"
-		}
-	}
-	config, err := pgx.ParseConfig(address)
+	config, err := pgx.ParseConfig(l.address())
 	if err != nil {
 		if e, ok := errors.AsType[*pgconn.ParseConfigError](err); ok && e.Unwrap() != nil {
 			err = e.Unwrap() // omit the URL
@@ -55,7 +34,7 @@ func (l Login) Config() (*pgx.ConnConfig, error) {
 	if l.Password.Set() {
 		config.Password = password
 	}
-	files.addPair(&config.Config)
+	useFiles(&config.Config, files)
 	seekWritable(&config.Config, l.URL)
 	config.ConnectTimeout = l.ConnectTimeout
 	config.LookupFunc = limitLookup(config.LookupFunc, l.ConnectTimeout)
@@ -66,10 +45,50 @@ func (l Login) Config() (*pgx.ConnConfig, error) {
 	return config, nil
 }
 
-// sslMode returns the sslmode to add to the URL, or "" if the URL has one or CAFile is not set.
-func (l Login) sslMode() string {
-	if u, err := Parse(l.URL); err != nil || l.TLS.CAFile == "" || u.Query().Has("sslmode") {
-		return ""
+// address returns the URL for pgx. weir reads the TLS files itself, so the URL keeps pgx from reading those of the
+// home directory and the environment in their place.
+func (l Login) address() string {
+	var more []string
+	if l.TLS.CertFile != "" {
+		more = append(more, "sslcert=", "sslkey=")
 	}
-	return "verify-full"
+	if l.TLS.CAFile != "" {
+		more = append(more, "sslrootcert=", "sslmode="+url.QueryEscape(l.modeWithCA()))
+	}
+	switch {
+	case len(more) == 0:
+		return l.URL
+	case strings.Contains(l.URL, "?"):
+		return l.URL + "&" + strings.Join(more, "&")
+	}
+	return l.URL + "?" + strings.Join(more, "&")
+}
+
+// modeWithCA returns the sslmode that applies if CAFile is set.
+func (l Login) modeWithCA() string {
+	u, err := Parse(l.URL)
+	if err != nil || u.Query().Get("sslmode") == "" {
+		return "verify-full"
+	}
+	mode := u.Query().Get("sslmode")
+	if mode == "require" { // as in libpq, which verifies the certificate if it has authorities
+		return "verify-ca"
+	}
+	return mode
+}
+
+// useFiles gives the authorities and the client certificate of files to each host of config.
+func useFiles(config *pgconn.Config, files *tls.Config) {
+	all := []*tls.Config{config.TLSConfig}
+	for _, other := range config.Fallbacks {
+		all = append(all, other.TLSConfig)
+	}
+	for _, c := range all {
+		if c != nil && files.RootCAs != nil {
+			c.RootCAs = files.RootCAs
+		}
+		if c != nil && files.Certificates != nil {
+			c.Certificates = files.Certificates
+		}
+	}
 }

@@ -41,10 +41,6 @@ func (s Text) Check(f *setting.Faults, name string) {
 	if s.File != "" && s.Env != "" {
 		f.Add(name+"_file", "cannot be combined with %s_env", name)
 	}
-	if path, err := Path(s.File); err == nil {
-		err = secretfile.CheckEncoding(path)
-		f.If(err != nil, name+"_file", "%w", err)
-	}
 	if s.Env != "" && os.Getenv(s.Env) == "" {
 		f.Add(name+"_env", "the variable %s is empty or not set", setting.SafeName(s.Env))
 	}
@@ -73,9 +69,8 @@ func Path(name string) (string, error) {
 	return filepath.Join(dir, credential), nil
 }
 
-// ReadFile reads a non-empty text file of at most 1 MiB. It drops a byte order mark, turns CRLF into
-// LF and refuses UTF-16. Its errors never include the contents, and omit the name too if it may be a
-// misplaced secret.
+// ReadFile reads a non-empty text file as secretfile.Read does. Its errors never include the contents, and omit the
+// name too if it may be a misplaced secret.
 func ReadFile(name string) ([]byte, error) {
 	path, err := Path(name)
 	if err != nil {

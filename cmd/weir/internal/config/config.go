@@ -314,10 +314,6 @@ func (c *Config) Check(l *setting.Loader) {
 	l.If(c.WAB.Key.File != "" && c.WAB.Key.Env != "", "wab.key_file", "conflicts with key_env: set only one")
 	l.If(len(c.WAB.KeyCommand) > 0 && c.WAB.Key.Set(), "wab.key_command",
 		"conflicts with key_file and key_env: set only one")
-	if path, err := secret.Path(c.WAB.Key.File); err == nil {
-		err = secretfile.CheckEncoding(path)
-		l.If(err != nil, "wab.key_file", "%w", err)
-	}
 	if c.Drain.NeverOvertake && c.Drain.OrderKey == "" && c.Drain.MaxInFlight > 1 {
 		l.UnusedKey("drain.max_in_flight", "drain.never_overtake",
 			"with never_overtake, which allows one batch: remove it")
