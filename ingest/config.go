@@ -11,10 +11,13 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Appender stores records; *wab.Shard implements it. Append copies the payloads and preserves their
-// order. If it returns an error, nothing was appended. A connection always uses the same Appender.
+// Appender stores records; see wab.Shard for the methods. Append copies the payloads and preserves their
+// order. If it returns an error, nothing was appended. A connection always uses the same Appender for it.
 type Appender interface {
 	Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error)
+	AppendNumbered(n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte) (wab.Receipt, error)
+	Resume(n wab.Numbering, claim bool) (wab.Name, error)
+	Names(name string) []wab.Name
 }
 
 var _ Appender = (*wab.Shard)(nil)

@@ -33,7 +33,7 @@ type conn struct {
 	raw syscall.RawConn // nc's raw connection
 	app Appender
 	// owner is the peer's user or certificate, to which the names of its producers belong.
-	owner owner
+	owner Owner
 	in    readBuffer
 	win   window
 	// broken is set when a write fails or times out. No more replies are written.

@@ -48,7 +48,7 @@ func numberedServer(t *testing.T, cfg ingest.Config) (*wab.Log, *ingest.Server, 
 			}
 			f.Close()
 		}
-		srv.AttachAs(ends[0].(*net.UnixConn), owner)
+		srv.Attach(ends[0].(*net.UnixConn), ingest.Owner{ID: owner})
 		t.Cleanup(func() { ends[1].Close() })
 		return ends[1]
 	}

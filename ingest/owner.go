@@ -2,31 +2,26 @@ package ingest
 
 import "github.com/weir-agent/weir/wab"
 
-// nameStore is a NumberedAppender that keeps names and positions. With any other, the server answers as
-// a daemon that lacks positions does.
-type nameStore interface {
-	Resume(n wab.Numbering, claim bool) (wab.Name, error)
-	Names(name string) []wab.Name
-}
-
-var _ nameStore = (*wab.Shard)(nil)
-
 // maxLabelBytes limits what is stored of an owner's label.
 const maxLabelBytes = 4096
 
-// owner is whom the producers of a connection belong to. See Server.AttachRenewable.
-type owner struct {
-	id     string
-	label  string
-	renews func(label string) bool // may be nil
+// Owner is whom the producers of a connection belong to. Producers of different owners are distinct even if they have
+// the same name.
+type Owner struct {
+	ID string
+	// Label describes the owner; default ID. Its first 4,096 bytes are stored with each of the owner's names.
+	Label string
+	// Renews, unless it is nil, is for an owner whose ID changes when its credentials are renewed. A name that this ID
+	// has not used continues that of the one owner whose label Renews accepts.
+	Renews func(label string) bool
 }
 
 // writer returns the writer of one of the owner's names: the one that it has used before, or else that
 // of the only owner that it renews. With several such owners it starts afresh, because the progress of
 // the wrong one would make it skip records.
-func (o *owner) writer(name string, store nameStore) wab.Writer {
-	own := wab.NewWriter(o.id, name)
-	if o.renews == nil || store == nil {
+func (o *Owner) writer(name string, store Appender) wab.Writer {
+	own := wab.NewWriter(o.ID, name)
+	if o.Renews == nil {
 		return own
 	}
 	at, err := store.Resume(wab.Numbering{Writer: own}, false)
@@ -35,10 +30,10 @@ func (o *owner) writer(name string, store nameStore) wab.Writer {
 	}
 	var renewed []wab.Writer
 	for _, other := range store.Names(name) {
-		if !o.renews(other.Owner) {
+		if !o.Renews(other.Owner) {
 			continue
 		}
-		if other.Owner == o.label {
+		if other.Owner == o.Label {
 			return other.Writer
 		}
 		renewed = append(renewed, other.Writer)

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -170,28 +171,17 @@ func (s *Server) admit(nc *net.UnixConn) {
 		nc.Close()
 		return
 	}
-	s.Attach(nc)
-}
-
-// Attach serves an already authorized connection and takes ownership of it.
-func (s *Server) Attach(nc *net.UnixConn) {
 	cred, err := unixsocket.Peer(nc)
 	if err != nil {
 		s.count.refusedPeer.Add(1)
 		nc.Close()
 		return
 	}
-	s.AttachAs(nc, fmt.Sprint("user ", cred.UID))
+	s.Attach(nc, Owner{ID: fmt.Sprint("user ", cred.UID)})
 }
 
-// AttachAs is like Attach, for a connection that relays another peer. Producers of different owners
-// are distinct even if they have the same name.
-func (s *Server) AttachAs(nc *net.UnixConn, owner string) { s.AttachRenewable(nc, owner, owner, nil) }
-
-// AttachRenewable is like AttachAs, for an owner whose id changes when its credentials are renewed. The
-// first 4,096 bytes of label are stored with each of its names. For a name that id has not used, it
-// continues that of the one owner whose label renews accepts.
-func (s *Server) AttachRenewable(nc *net.UnixConn, id, label string, renews func(label string) bool) {
+// Attach serves an already authorized connection, and takes ownership of it.
+func (s *Server) Attach(nc *net.UnixConn, owner Owner) {
 	raw, err := nc.SyscallConn()
 	if err != nil {
 		s.count.acceptErrors.Add(1)
@@ -199,7 +189,9 @@ func (s *Server) AttachRenewable(nc *net.UnixConn, id, label string, renews func
 		return
 	}
 	c := newConn(s, nc, raw)
-	c.owner = owner{id: id, label: label[:min(len(label), maxLabelBytes)], renews: renews}
+	label := cmp.Or(owner.Label, owner.ID)
+	owner.Label = label[:min(len(label), maxLabelBytes)]
+	c.owner = owner
 	s.mu.Lock()
 	full := len(s.conns) >= s.cfg.MaxConnections
 	stopped := s.stopping.Load() // under mu: beginStop looks at conns after it was set

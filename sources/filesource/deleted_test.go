@@ -15,6 +15,7 @@ import (
 // steppedSource is a source in virtual time, whose log can refuse records.
 type steppedSource struct {
 	*rig
+	sources.Log
 	source   *Source
 	now      time.Time
 	refusal  error
@@ -22,11 +23,10 @@ type steppedSource struct {
 	room     int // how many records fit at once, or 0 for any number
 }
 
-var _ sources.Log = (*steppedSource)(nil)
-
 func newSteppedSource(t *testing.T, o Options) *steppedSource {
 	o.Paths = []string{"app.log"}
 	s := &steppedSource{rig: newRig(t, o), now: time.Now()}
+	s.Log = s.recorder
 	s.set.LowSpace = func() bool { return s.lowSpace }
 	var err error
 	s.source, err = New(s.set, s)
@@ -35,14 +35,16 @@ func newSteppedSource(t *testing.T, o Options) *steppedSource {
 	return s
 }
 
-func (s *steppedSource) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
+func (s *steppedSource) AppendNumbered(
+	n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte,
+) (wab.Receipt, error) {
 	if s.refusal != nil {
-		return wab.Ticket{}, s.refusal
+		return wab.Receipt{}, s.refusal
 	}
 	if s.room > 0 && len(payloads) > s.room {
-		return wab.Ticket{}, wab.ErrFull
+		return wab.Receipt{}, wab.ErrFull
 	}
-	return s.recorder.Append(d, payloads...)
+	return s.recorder.AppendNumbered(n, from, d, payloads...)
 }
 
 func (s *steppedSource) run(seconds int) Stats {

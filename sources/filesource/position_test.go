@@ -55,21 +55,23 @@ func TestAStreamGoesBackToItsFirstFailedAppend(t *testing.T) {
 	}
 }
 
-// fullOnce is a log that cannot store positions, and refuses its first append.
+// fullOnce is a log that refuses its first append.
 type fullOnce struct {
 	sources.Log
 	refused bool
 }
 
-func (l *fullOnce) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
+func (l *fullOnce) AppendNumbered(
+	n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte,
+) (wab.Receipt, error) {
 	if !l.refused {
 		l.refused = true
-		return wab.Ticket{}, wab.ErrFull
+		return wab.Receipt{}, wab.ErrFull
 	}
-	return l.Log.Append(d, payloads...)
+	return l.Log.AppendNumbered(n, from, d, payloads...)
 }
 
-func TestLinesThatAPlainLogRefusesAreReadAgain(t *testing.T) {
+func TestLinesThatTheLogRefusesAreReadAgain(t *testing.T) {
 	r := newRig(t, Options{Paths: []string{"app.log"}})
 	r.write("app.log", "line\n")
 	s, err := New(r.set, &fullOnce{Log: r.recorder})

@@ -85,8 +85,7 @@ type Source struct {
 
 var _ sources.Source = (*Source)(nil)
 
-// New validates o and loads the positions. It does not open the followed files. If to is no
-// sources.NumberedLog, the positions are saved in the State file, and a crash may repeat lines.
+// New validates o and loads the positions. It does not open the followed files.
 func New(o Options, to sources.Log) (*Source, error) { return NewShared(Input{Options: o, Log: to}) }
 
 // NewShared is like New for several inputs, whose logs must append to the same shard. A file belongs to the

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/weir-agent/weir/wab"
 )
 
 // stateVersion is the format version of the state file. A file without one has version 1.
@@ -21,11 +23,11 @@ type stateFile struct {
 	// the positions: if the file is removed, or an earlier release writes it, those in the log are void.
 	Looked time.Time     `json:"looked"`
 	Files  []oldPosition `json:"files"`
-	// Streams has the positions by ID if the log cannot store them, and a crash then repeats lines. Earlier
-	// releases do not write it.
+	// Streams has the positions by ID of a program whose log could not store them. The first scan takes them over.
+	// It is nil only in a file that has Files instead.
 	Streams map[string][]byte `json:"streams"`
 
-	old, dirty bool
+	old bool
 }
 
 // oldPosition is a position of an earlier release. Known is the text at KnownAt: the last bytes before
@@ -43,7 +45,8 @@ func readState(path string) (*stateFile, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		f := &stateFile{Version: stateVersion, Looked: time.Now(), Streams: map[string][]byte{}}
-		return f, f.write(path)
+		text, _ := json.Marshal(f) // cannot fail
+		return f, replace(path, text)
 	}
 	if err != nil {
 		return nil, err
@@ -64,9 +67,7 @@ func readState(path string) (*stateFile, error) {
 				"beginning", path, p.Path)
 		}
 	}
-	if f.old = f.Streams == nil; f.old {
-		f.Streams = map[string][]byte{}
-	}
+	f.old = f.Streams == nil
 	return f, nil
 }
 
@@ -98,11 +99,12 @@ func (f *stateFile) oldPositions() (all []position) {
 	return all
 }
 
-func (f *stateFile) write(path string) error {
-	text, _ := json.Marshal(f) // cannot fail
-	err := replace(path, text)
-	f.dirty = err != nil
-	return err
+// progress returns the positions in Streams.
+func (f *stateFile) progress() (all []wab.Progress) {
+	for _, value := range f.Streams {
+		all = append(all, wab.Progress{Value: string(value)})
+	}
+	return all
 }
 
 // replace atomically and durably replaces a file's contents.

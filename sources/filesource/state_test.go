@@ -1,7 +1,10 @@
 package filesource
 
 import (
+	"encoding/json"
+	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,4 +53,27 @@ var goldenPosition = position{
 	File: identity{1, 2}, Size: 9, Modified: 3, Offset: 8, Head: headOf([]byte("one\ntwo\n")),
 	Tail: tailOf([]byte("one\ntwo\n")), Encoding: "utf-8", Born: 4, Glimpse: tailOf([]byte("x")), GlimpseEnd: 9,
 	Packed: tailOf([]byte("y")), Arrived: 6, number: 2,
+}
+
+func TestPositionsInTheStateFileAreTakenOver(t *testing.T) {
+	r := newRig(t, Options{Paths: []string{"app.log"}})
+	r.write("app.log", "one\n")
+	first := r.open()
+	r.settle(first)
+	file := *first.store.file
+	for i, p := range r.recorder.Progress(first.store.owner) {
+		file.Streams[fmt.Sprint(i)] = []byte(p.Value)
+	}
+	text, err := json.Marshal(file)
+	r.must(err)
+	r.must(os.WriteFile(r.set.State, text, 0o600))
+
+	r.recorder = newRecorder(t)
+	for _, line := range []string{"two", "three"} {
+		r.write("app.log", line+"\n")
+		r.settle(r.open())
+	}
+	if got := r.recorder.order; !slices.Equal(got, []string{"two", "three"}) {
+		t.Errorf("stored %q", got)
+	}
 }

@@ -3,6 +3,7 @@ package filesource
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // patternsID is the ID of the positions that are none: each has a scanned pattern as its Path.
@@ -19,10 +21,9 @@ const patternsID = "pattern "
 
 // store keeps the positions as the progress of writers, one for each stream.
 type store struct {
-	log   progressLog
+	log   sources.Log
 	owner string
 	file  *stateFile
-	path  string // of file
 }
 
 func (s store) epoch() int64 { return s.file.Looked.UnixNano() }
@@ -40,7 +41,10 @@ func (s store) progress(p position) wab.Progress {
 
 // append stores records, which end at the position of st. oldest means that no earlier ones await their ack.
 func (s store) append(st *stream, records [][]byte, oldest bool) (wait func() error, err error) {
-	return s.progressLogOf(st.input.Log).append(st.ID, s.progress(st.position), records, oldest)
+	p := s.progress(st.position)
+	n := wab.Numbering{Writer: p.Writer, First: p.Number + 1 - uint64(len(records)), Oldest: oldest, Value: p.Value}
+	receipt, err := st.input.Log.AppendNumbered(n, 0, record.Durable, records...)
+	return receipt.Wait, err
 }
 
 // set stores positions without records, and forgets others.
@@ -52,7 +56,10 @@ func (s store) set(changed []position, forgotten []string) error {
 	for _, id := range forgotten {
 		all[id] = wab.Progress{Writer: wab.NewWriter(s.owner, id)}
 	}
-	return s.log.set(all)
+	if len(all) == 0 {
+		return nil
+	}
+	return s.log.SetProgress(slices.Collect(maps.Values(all))...)
 }
 
 // valid reports whether the lengths in p can be used to read a file.
@@ -66,10 +73,10 @@ func (p *position) valid() bool {
 		within(p.Digest.Len, p.Offset)
 }
 
-// positions returns the stored positions of all epochs.
-func (s store) positions() (all []position, err error) {
+// positionsIn decodes stored positions.
+func positionsIn(stored []wab.Progress) (all []position, err error) {
 	decoder, _ := cbor.DecOptions{UTF8: cbor.UTF8DecodeInvalid}.DecMode() // file names are any bytes
-	for _, progress := range s.log.all() {
+	for _, progress := range stored {
 		p := position{number: progress.Number}
 		err := decoder.Unmarshal([]byte(progress.Value), &p)
 		p = p.loadedForm()
@@ -92,9 +99,13 @@ func (s *Source) load(log sources.Log) error {
 	if err != nil {
 		return err
 	}
-	s.store = store{owner: "source.file " + filepath.Base(s.set.State), file: file, path: s.set.State}
-	s.store.log = s.store.progressLogOf(log)
-	stored, err := s.store.positions()
+	s.store = store{log: log, owner: "source.file " + filepath.Base(s.set.State), file: file}
+	progress := log.Progress(s.store.owner)
+	isInFile := len(progress) == 0
+	if isInFile {
+		progress = file.progress()
+	}
+	stored, err := positionsIn(progress)
 	if err != nil {
 		return err
 	}
@@ -108,9 +119,16 @@ func (s *Source) load(log sources.Log) error {
 		default:
 			s.track(st)
 			known[p.ID] = true
+			if isInFile {
+				s.dirty[st] = true
+			}
 		}
 	}
-	if s.stored, s.began = s.scanned, time.Now(); len(s.scanned) > 0 {
+	if !isInFile {
+		s.stored = s.scanned
+	}
+	s.began = time.Now()
+	if len(s.scanned) > 0 {
 		for _, st := range s.streams {
 			s.resumed[st.Path] = true
 		}

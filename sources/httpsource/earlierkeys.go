@@ -12,20 +12,11 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// rememberingLog is a log that says how many records of a writer it has, as *wab.Shard does.
-type rememberingLog interface {
-	LastNumber(w wab.Writer, claim uint64) (uint64, error)
-}
-
 // earlierWriter returns the name under which an earlier version stored a request, if the log has one. The
 // restart for an upgrade cuts off responses, so that is just when senders repeat their requests.
 //
 // A name that leaves out one of the request's identifying headers may belong to another request, and is not used.
 func (s *Source) earlierWriter(log sources.Log, r *http.Request, body []byte, digest string) (wab.Writer, bool) {
-	remembering, ok := log.(rememberingLog)
-	if !ok {
-		return wab.Writer{}, false
-	}
 	identifying := slices.DeleteFunc(slices.Collect(maps.Keys(r.Header)), func(name string) bool {
 		return !s.identifies(r, name)
 	})
@@ -40,7 +31,7 @@ func (s *Source) earlierWriter(log sources.Log, r *http.Request, body []byte, di
 		writers = append(writers, s.hashRequest(r, s.mayIdentify, digest+allHeaders))
 	}
 	for _, writer := range writers {
-		stored, _ := remembering.LastNumber(writer, 0) // a log that fails here also refuses the records
+		stored, _ := log.LastNumber(writer, 0) // a log that fails here also refuses the records
 		if stored > 0 {
 			return writer, true
 		}

@@ -20,8 +20,7 @@ import (
 // appendOnce appends a request's records. If it has an Idempotency-Key, it skips those that the same
 // request has stored before. body is as it arrived.
 func (s *Source) appendOnce(log sources.Log, r *http.Request, body []byte, records [][]byte) pending.Records {
-	numbered, isNumbered := log.(sources.NumberedLog)
-	if r.Header.Get("Idempotency-Key") == "" || !isNumbered {
+	if r.Header.Get("Idempotency-Key") == "" {
 		return pending.Append(log, records)
 	}
 	digest := digestOf(body, r.Header.Get("Content-Encoding"))
@@ -29,7 +28,7 @@ func (s *Source) appendOnce(log sources.Log, r *http.Request, body []byte, recor
 	if !known {
 		writer = s.writerOf(r, digest)
 	}
-	return pending.AppendOnce(numbered, writer, records)
+	return pending.AppendOnce(log, writer, records)
 }
 
 // writerOf returns the name under which the log remembers a request. It is a hash of what makes two

@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sources"
+	"github.com/weir-agent/weir/sources/internal/pending"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -28,7 +29,7 @@ func serveOn(t *testing.T, disk *vfstest.Disk, format string, ignore ...string) 
 		t.Fatal(err)
 	}
 	s, err := New(Options{Listen: "127.0.0.1:0", Format: format, TenantHeaders: []string{"x-shop"}, IgnoreHeaders: ignore},
-		sources.Named(log.Shards()[0], "http"))
+		sources.Tagged(log.Shards()[0], 1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +155,8 @@ func TestAKeyOfAnEarlierReleaseIsStillKnown(t *testing.T) {
 "User-Agent" ["Go-http-client/1.1"]
 
 a`))
-	if err := sources.StoreOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), []byte("a")); err != nil {
+	stored := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
+	if err := stored.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	log.Close()
@@ -174,7 +176,8 @@ func TestAKeyOfVersion120NeverDropsARequestWithAnUnknownHeader(t *testing.T) {
 	name := sha256.Sum256(fmt.Appendf(nil, `"" record ["" ""] POST "/in"
 "Idempotency-Key" ["k"]
 %x`, sha256.Sum256([]byte("a"))))
-	if err := sources.StoreOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), []byte("a")); err != nil {
+	stored := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
+	if err := stored.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	log.Close()

@@ -68,7 +68,7 @@ func TestOTLPOverHTTP(t *testing.T) {
 }
 
 // fullLog refuses every record.
-type fullLog struct{}
+type fullLog struct{ sources.Log }
 
 func (fullLog) Append(record.Durability, ...[]byte) (wab.Ticket, error) {
 	return wab.Ticket{}, wab.ErrFull

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/test/vfstest"
-	"github.com/weir-agent/weir/sources"
+	"github.com/weir-agent/weir/sources/internal/pending"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -55,7 +55,8 @@ func TestAKeyOfVersion130WithARetryCounterIsStillKnown(t *testing.T) {
 "Upstash-Retried" ["0"]
 "User-Agent" ["Go-http-client/1.1"]
 %x all headers`, sha256.Sum256([]byte("a"))))
-	if err := sources.StoreOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), []byte("a")); err != nil {
+	stored := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
+	if err := stored.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	log.Close()

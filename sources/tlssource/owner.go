@@ -4,40 +4,30 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
-)
 
-// A Server with one of these methods keeps the producers of different certificates apart.
-type (
-	ownerServer interface {
-		AttachAs(nc *net.UnixConn, owner string)
-	}
-	renewalServer interface {
-		AttachRenewable(nc *net.UnixConn, id, label string, renews func(label string) bool)
-	}
+	"github.com/weir-agent/weir/ingest"
 )
 
 const labelPrefix = "certificate "
 
-// attach hands nc to the server. The names of its producers belong to the certificate: to its names
-// if an authority vouches for them, so that they survive a renewal, and otherwise to its key.
-func (s *Source) attach(nc *net.UnixConn, leaf *x509.Certificate) {
+// ownerOf returns whom the names of a connection's producers belong to: the certificate's names
+// if an authority vouches for them, so that they survive a renewal, and otherwise its key.
+func (s *Source) ownerOf(leaf *x509.Certificate) ingest.Owner {
 	// Stored progress is found by a hash of the id, so its form must not change.
 	id, pinned := s.opts.pin(leaf)
 	if !pinned && (leaf.Subject.CommonName != "" || len(leaf.DNSNames) > 0) {
 		id = fmt.Sprintf("certificate %q %q", leaf.Subject.CommonName, leaf.DNSNames)
 	}
 	names := namesIn(leaf)
-	vouched := !pinned && len(names) > 0
-	if server, ok := s.server.(renewalServer); ok && vouched {
-		list, _ := json.Marshal(names) // strings always encode
-		server.AttachRenewable(nc, id, labelPrefix+string(list), func(label string) bool { return renews(names, label) })
-	} else if server, ok := s.server.(ownerServer); ok {
-		server.AttachAs(nc, id)
-	} else {
-		s.server.Attach(nc)
+	if pinned || len(names) == 0 {
+		return ingest.Owner{ID: id}
+	}
+	list, _ := json.Marshal(names) // strings always encode
+	return ingest.Owner{
+		ID: id, Label: labelPrefix + string(list),
+		Renews: func(label string) bool { return renews(names, label) },
 	}
 }
 

@@ -30,6 +30,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-agent/weir/ingest"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/internal/system/listeners"
 	"github.com/weir-agent/weir/internal/system/tcplisten"
@@ -38,7 +39,7 @@ import (
 // Server serves producer connections; *ingest.Server implements it.
 type Server interface {
 	// Attach serves an authorized connection and eventually closes it.
-	Attach(nc *net.UnixConn)
+	Attach(nc *net.UnixConn, owner ingest.Owner)
 }
 
 // Source listens for remote producers. It is safe for concurrent use.
@@ -197,7 +198,7 @@ func (s *Source) serve(nc net.Conn) {
 	if err == nil {
 		var inner, theirs *net.UnixConn
 		if inner, theirs, err = socketPair(); err == nil {
-			s.attach(theirs, outer.ConnectionState().PeerCertificates[0])
+			s.server.Attach(theirs, s.ownerOf(outer.ConnectionState().PeerCertificates[0]))
 			relay(outer, inner, s.opts.Timeout)
 			return
 		}

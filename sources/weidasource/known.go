@@ -84,7 +84,7 @@ func openKnown(hub Hub, owner string) *known {
 
 // appendNew appends the payloads that are not stored yet. d has an entry for each, and both are overwritten. The
 // caller must call the result, which succeeds once all of the records are on stable storage.
-func (k *known) appendNew(log sources.NumberedLog, d digests, c copies, payloads [][]byte) (func() error, error) {
+func (k *known) appendNew(log sources.Log, d digests, c copies, payloads [][]byte) (func() error, error) {
 	k.group.mu.Lock()
 	defer k.group.mu.Unlock()
 	var found [pageRecords]bool // by index in d.entries
@@ -159,7 +159,7 @@ func (k *known) findPendingLocked(d digests, c copies, sameSource bool, found *[
 	return awaited
 }
 
-func (k *known) appendLocked(log sources.NumberedLog, d digests, payloads [][]byte) (*pendingAppend, error) {
+func (k *known) appendLocked(log sources.Log, d digests, payloads [][]byte) (*pendingAppend, error) {
 	p := &pendingAppend{digests: d, writer: k.takeWriterLocked()}
 	n := wab.Numbering{Writer: p.writer, First: k.number + 1, Oldest: true, Value: d.encode()}
 	k.number += uint64(len(payloads)) // also after a failure, so that the log never sees a number twice

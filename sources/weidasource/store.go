@@ -47,7 +47,7 @@ type scratch struct {
 
 // place is the log for a record, or the reason why it has none.
 type place struct {
-	log      sources.NumberedLog
+	log      sources.Log
 	audience audience
 	refusal  string
 	final    bool // no change at the hub can make it accept the record
@@ -55,9 +55,9 @@ type place struct {
 
 func newStore(hub Hub) *store {
 	placeOf := func(path string) place {
-		log, routed := hub.Route(path).(sources.NumberedLog)
+		log := hub.Route(path)
 		switch {
-		case !routed:
+		case log == nil:
 			return place{refusal: fmt.Sprintf("no sink of the hub takes %.96q: add that to the paths of one", path)}
 		case hub.Group == nil:
 			return place{log: log}

@@ -66,8 +66,8 @@ func newRig(t *testing.T, open func(t *testing.T, log sources.Log) Fixture) *rig
 	r := &rig{t: t, disk: vfstest.NewDisk()}
 	r.inj = vfstest.NewInjector(r.disk)
 	log := r.openLog(r.inj)
-	r.Fixture = open(t, sources.Tagged(log.Writable()[0], 0)) // as in the daemon, it is a sources.NumberedLog
-	t.Cleanup(func() {                                        // runs before the cleanups that open registered
+	r.Fixture = open(t, sources.Tagged(log.Writable()[0], 0))
+	t.Cleanup(func() { // runs before the cleanups that open registered
 		for range 2 {
 			if err := r.Source.Close(); err != nil {
 				t.Errorf("Close: %v", err)

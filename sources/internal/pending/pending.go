@@ -10,13 +10,9 @@ import (
 // appendRecords is the maximum number of records in one call of the log.
 const appendRecords = 1024
 
-// Log is sources.Log.
+// Log is a part of sources.Log.
 type Log interface {
 	Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error)
-}
-
-// NumberedLog is a part of sources.NumberedLog.
-type NumberedLog interface {
 	AppendNumbered(n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte) (wab.Receipt, error)
 }
 
@@ -45,8 +41,8 @@ func Append(log Log, payloads [][]byte) (r Records) {
 	return r
 }
 
-// AppendOnce begins sources.StoreOnce.
-func AppendOnce(log NumberedLog, w wab.Writer, payloads [][]byte) (r Records) {
+// AppendOnce is like Append for all the records that w will ever have. It skips those that an earlier call has stored.
+func AppendOnce(log Log, w wab.Writer, payloads [][]byte) (r Records) {
 	for at := 0; at < len(payloads) && r.failed == nil; at += appendRecords {
 		n := wab.Numbering{Writer: w, First: uint64(at) + 1}
 		part := payloads[at:min(len(payloads), at+appendRecords)]
