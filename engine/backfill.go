@@ -87,8 +87,8 @@ func (e *Engine) originsFor(d *Delivery) (origins []account.Origin, isComplete b
 // roomToCopy returns how many bytes of letters d may get now.
 func (e *Engine) roomToCopy(d *Delivery) int64 {
 	store := d.Letters.Stats()
-	forSpill := min(store.MaxBytes/2-store.Bytes, e.RoomOnDisk(deadletter.Spilled))
-	forBlocked := min(store.MaxBytes/4*3-store.Bytes, e.RoomOnDisk(deadletter.Blocked))
+	forSpill := min(store.Room(deadletter.Spilled), e.RoomOnDisk(deadletter.Spilled))
+	forBlocked := min(store.Room(deadletter.Blocked), e.RoomOnDisk(deadletter.Blocked))
 	limit, backlog := d.backlogLimit(), d.Undelivered().LimitBytes()
 	room := min(forSpill, limit/2-backlog)
 	if d.waitingLetters().Letters == 0 {

@@ -98,7 +98,7 @@ func TestASmallQueueGetsAllReclaimedRecords(t *testing.T) {
 		records = append(records, l.Record)
 	}
 	// They all fit, but not by the estimate for a single step.
-	small, err := deadletter.Open(vfstest.NewDisk(), deadletter.Options{MaxBytes: 8 * letterOverhead})
+	small, err := deadletter.Open(vfstest.NewDisk(), deadletter.Options{MaxBytes: 8 * deadletter.LetterOverhead})
 	must(t, err)
 	defer small.Close()
 	o := former.opts

@@ -17,12 +17,8 @@ import (
 
 // A record that comes back from quarantine gets to a sink as a requeued letter, which keeps the id it was acked with.
 
-const (
-	// letterOverhead is more than a store charges for a letter besides its payload.
-	letterOverhead = 2 << 10
-	// reclaimInterval is the pause while such records wait for a sink.
-	reclaimInterval = time.Second
-)
+// reclaimInterval is the pause while such records wait for a sink.
+const reclaimInterval = time.Second
 
 // Recipient is a sink with a running drain.
 type Recipient struct {
@@ -118,7 +114,7 @@ func (a *Account) requeueSome(ctx context.Context, letters []deadletter.Letter) 
 	st := a.opts.Letters.Stats()
 	var ids []record.ID
 	for i := range letters {
-		st.Bytes += int64(len(letters[i].Payload)) + letterOverhead
+		st.Bytes += int64(len(letters[i].Payload)) + deadletter.LetterOverhead
 		if i > 0 && st.Bytes > st.MaxBytes {
 			break
 		}

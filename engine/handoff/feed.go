@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/wab"
 )
@@ -68,8 +69,7 @@ func (a *adopter) maxWindowBytes() int64 { return min(windowBytes, a.engine.MaxB
 // hasRoom keeps adopted records from taking the space that this weir's own need. A fleet's dead letters travel from
 // weir to weir until somebody drops them, so they could fill any dead-letter queue.
 func (a *adopter) hasRoom() bool {
-	letters := a.sink.Delivery.Letters.Stats()
-	queueHasRoom := letters.Bytes < letters.MaxBytes/2
+	queueHasRoom := a.sink.Delivery.Letters.Stats().Room(deadletter.Spilled) > 0
 	logHasRoom := a.engine.UsedBytes() <= a.engine.MaxBytes()/4*3 && !a.engine.LowSpace()
 	return queueHasRoom && logHasRoom
 }

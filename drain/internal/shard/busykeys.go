@@ -126,6 +126,6 @@ func (b *busyKeys) mayMove(p *subBatch, now time.Time) bool {
 		return false
 	}
 	// With less room, the key would move back and forth.
-	needed := int64(p.Size().Bytes + p.Len()*letterOverhead + b.pending.limit(threshold.SpillBytes))
+	needed := int64(p.Size().Bytes + p.Len()*deadletter.LetterOverhead + b.pending.limit(threshold.SpillBytes))
 	return !b.writer.isFailing() && b.writer.roomFor(deadletter.Spilled, now) >= needed
 }

@@ -94,7 +94,7 @@ func (b *bypass) spill(passed []*subBatch, after time.Duration, now time.Time) {
 		if b.pending.block(p, p.Len()) { // only the first records of a key may move to the store
 			return
 		}
-		room -= int64(p.Size().Bytes + p.Len()*letterOverhead)
+		room -= int64(p.Size().Bytes + p.Len()*deadletter.LetterOverhead)
 		if room < 0 {
 			return
 		}

@@ -117,7 +117,7 @@ func (k *keySpiller) spill(group spillGroup, ids []order.ID, now time.Time) {
 	}
 	selection, lackedRoom := k.oldest(ids, k.writer.roomFor(share, now))
 	if group.awaited && selection.List().Len() == 0 { // nothing else lets these keys continue, so the disk decides
-		selection, lackedRoom = k.oldest(ids, k.writer.room.inStore(deadletter.Blocked))
+		selection, lackedRoom = k.oldest(ids, k.writer.room.Store.Stats().Room(deadletter.Blocked))
 	}
 	state := spillState{lackedRoom: lackedRoom}
 	if state.lackedRoom || selection.TookAll() {

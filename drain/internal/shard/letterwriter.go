@@ -215,7 +215,7 @@ func (w *letterWriter) costOf(r *record.Record) int64 {
 	if w.store.Has(r.ID) {
 		return 0
 	}
-	return int64(len(r.Payload) + letterOverhead)
+	return int64(len(r.Payload) + deadletter.LetterOverhead)
 }
 
 // isFailing reports whether the last write failed although the store had room.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
@@ -121,5 +122,5 @@ func (s sinkJudge) queueHasRoom() bool {
 	if s.state.Spill != nil {
 		used += s.state.Spill.Bytes
 	}
-	return used < s.state.DeadLetters.MaxBytes/2
+	return used < deadletter.Spilled.Share(s.state.DeadLetters.MaxBytes)
 }
