@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"iter"
 	"strings"
@@ -22,12 +21,6 @@ import (
 // On damage it yields a *CorruptError and continues. The caller may retain each letter.
 func (s *Store) List() iter.Seq2[Letter, error] {
 	return s.each(func(f *file) bool { return f.live > 0 || f.damaged || f.locked }, func(entry) bool { return true })
-}
-
-// Requeued is like List, but yields only requeued letters.
-func (s *Store) Requeued() iter.Seq2[Letter, error] {
-	return s.each(func(f *file) bool { return s.total[Requeued].Letters > 0 && f.live > 0 },
-		func(e entry) bool { return e.wait == requeued })
 }
 
 // each yields the live letters that match the filters, each once. Compaction is suspended while it runs.
@@ -251,7 +244,7 @@ type exported struct {
 	Base64   string    `json:"payload_base64"`
 }
 
-// MarshalJSON encodes the letter in the format of Export.
+// MarshalJSON encodes the letter as weir deadletter export does.
 func (l Letter) MarshalJSON() ([]byte, error) { return json.Marshal(l.exported()) }
 
 func (l Letter) exported() exported {
@@ -266,29 +259,4 @@ func (l Letter) exported() exported {
 		out.Payload = &text
 	}
 	return out
-}
-
-// Export writes each letter as a line of JSON and returns the number written. It skips unreadable
-// regions and reports them in the returned error.
-func (s *Store) Export(w io.Writer) (int, error) {
-	n, bad := 0, 0
-	var first error
-	enc := json.NewEncoder(w)
-	enc.SetEscapeHTML(false)
-	for l, err := range s.List() {
-		if err != nil {
-			if bad++; first == nil {
-				first = err
-			}
-			continue
-		}
-		if err := enc.Encode(l.exported()); err != nil {
-			return n, fmt.Errorf("deadletter: export: %w", err)
-		}
-		n++
-	}
-	if bad > 0 {
-		return n, fmt.Errorf("deadletter: export: %d unreadable regions; the first: %w", bad, first)
-	}
-	return n, nil
 }

@@ -1,7 +1,6 @@
 package deadletter
 
 import (
-	"io"
 	"slices"
 	"testing"
 
@@ -48,8 +47,8 @@ func TestFileEndsInsideAGroup(t *testing.T) {
 	for n, group := range tornWrites() {
 		s, disk := tear(t, n, group, vfstest.Fault{Kinds: vfstest.Truncate, Err: errInjected})
 		r := openStore(t, disk, Options{ReadOnly: true})
-		if exported, err := r.Export(io.Discard); exported == 0 || err != nil || r.Stats().Damages > 0 {
-			t.Errorf("%d bytes: the reader exports %d letters, with %d damages and %v", n, exported, r.Stats().Damages, err)
+		if letters, bad := list(r); len(letters) == 0 || bad != nil || r.Stats().Damages > 0 {
+			t.Errorf("%d bytes: the reader lists %d letters, with %d damages and %v", n, len(letters), r.Stats().Damages, bad)
 		}
 		_ = s.Close()
 		s = openStore(t, disk, Options{})
