@@ -1,6 +1,8 @@
 // Package conformance contains the conformance vectors for weir wire v1 and weida wire version 0,
 // and tests codecs and daemons against them. The vectors come from generate.py, an independent
 // codec. README.md describes their format and the line protocol.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package conformance
 
 import (

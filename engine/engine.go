@@ -1,5 +1,7 @@
 // Package engine runs a data directory: the write-ahead log (WAL), and for each sink a dead-letter queue (DLQ), an
 // account and a drain. The daemon adds sources, reloads and the status. Package spool is the case with one sink.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package engine
 
 import (

@@ -1,6 +1,8 @@
 // Package ingest serves the wire protocol (docs/reference/wire.md) on a Unix socket and appends the records
 // to the log.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // An ack is never a false ack: it is written only after the record's ticket has reported success.
 // Replies are in request order. Every ticket is waited for, even if the peer has disconnected.
 //

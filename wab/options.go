@@ -73,7 +73,7 @@ type Options struct {
 	Rand io.Reader
 	// Codec compresses and encrypts groups; default neither.
 	Codec *segment.Codec
-	// Sources stores each record's source. Older releases cannot read such segments.
+	// Sources stores each record's source.
 	Sources bool
 	// WideSources is like Sources, and allows those above record.MaxSource. Segments then have version 3.
 	WideSources bool

@@ -170,11 +170,13 @@ func TestRequeue(t *testing.T) {
 		t.Errorf("Requeue: %d, %v; want 2 and ErrNotFound", n, err)
 	}
 	requeued := func() (got []int) {
-		for l, err := range s.InLogOrder(Requeued) {
-			if err != nil || !l.Requeued {
-				t.Fatalf("Requeued: %v, %v", l.Index, err)
+		for l, err := range s.List() {
+			if err != nil {
+				t.Fatal(err)
 			}
-			got = append(got, int(l.Index)-1)
+			if l.Requeued {
+				got = append(got, int(l.Index)-1)
+			}
 		}
 		return got
 	}

@@ -3,7 +3,7 @@ package deadletter
 // LetterOverhead is more than a store charges for a letter besides its payload.
 const LetterOverhead = 2 << 10
 
-// Share returns how much of a store with that limit may be in use if letters of kind k are to be added. Some records
+// Share returns how much of a store with that limit may be in use if letters of a kind are to be added. Some records
 // move to the store only to make way for others. They could stay in the log, so they must not take the room of those
 // that cannot.
 //
@@ -11,8 +11,8 @@ const LetterOverhead = 2 << 10
 //	Spilled    half of the store      the records of stuck keys
 //	Blocked    three quarters of it   failing records
 //	others     all of it
-func (k Kind) Share(maxBytes int64) int64 {
-	switch k {
+func Share(kind Kind, maxBytes int64) int64 {
+	switch kind {
 	case Spilled:
 		return maxBytes / 2
 	case Blocked:
@@ -23,4 +23,4 @@ func (k Kind) Share(maxBytes int64) int64 {
 }
 
 // Room returns the bytes that letters of a kind may still take. It is negative if their Share is exceeded.
-func (st Stats) Room(kind Kind) int64 { return kind.Share(st.MaxBytes) - st.Bytes }
+func (st Stats) Room(kind Kind) int64 { return Share(kind, st.MaxBytes) - st.Bytes }

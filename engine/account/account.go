@@ -10,6 +10,8 @@
 //
 // A record counts as delivered only when the endpoint accepts it. One that was passed, and is neither delivered nor
 // in the store nor known to have left it, is unknown. Nothing here is on the way of an ack.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package account
 
 import (

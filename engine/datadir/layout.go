@@ -1,5 +1,7 @@
 // Package datadir knows the layout of a data directory (docs/reference/format.md). The daemon, its commands and
 // package spool share it, so that each of them can continue where another has stopped.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package datadir
 
 import (

@@ -1,6 +1,8 @@
 // Package dropped remembers which dead letters an operator has dropped, for as long as their segments are on the
 // disk. A replay must not send those records, and the sink's tally has room for only a few ranges.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // The list is an ordinary dead-letter store inside the sink's own. Its letters have a coordinate, and no payload of
 // the record.
 package dropped

@@ -1,6 +1,8 @@
 // Package fanout lets several consumers deliver the records of a log, each at its own pace. Every
 // consumer gets every record of the sources that it takes.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // Each consumer has its own cursor in each shard, stored in cursor.NAME next to the log's cursor
 // file. The log's cursor follows the slowest consumer, so a segment is removed once all consumers
 // have finished it. Like the log's cursor file, a consumer's file is only a hint. Open picks the

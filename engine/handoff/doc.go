@@ -1,6 +1,8 @@
 // Package handoff copies the records that wait for a sink to a bucket, and delivers those that other weirs have left
 // there. docs/reference/handoff.md has the guarantee, the format and the limits.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // # The invariant
 //
 // A record leaves the bucket only after a sink has finished it, or after it is in another object.

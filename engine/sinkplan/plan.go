@@ -1,6 +1,8 @@
 // Package sinkplan decides what a start does with the sinks that a data directory has had. Make is a pure function of
 // what the directory stores and of the configured sinks. engine.Open applies its plan, and weir config check prints it.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // A sink continues if it keeps its cursor, its finished ranges, its tally and its dead-letter queue (DLQ). It then gets
 // no record twice. These are the cases:
 //

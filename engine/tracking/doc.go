@@ -1,6 +1,8 @@
 // Package tracking tells a source what became of its records. It serves the sources that keep the original elsewhere,
 // such as a row in a table or an object in a bucket, and store only a disposable copy in the write-ahead log (WAL).
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // A source stores its copies in a term. A copy is sent only while its term lasts. After that it is withdrawn: the drains
 // remove it from the WAL and the dead-letter queues (DLQs), and count it as neither delivered nor lost. Terms are not
 // stored, so a start withdraws all copies of the earlier runs.

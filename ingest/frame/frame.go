@@ -2,6 +2,8 @@
 // coordinates and reason codes. It appends to slices and parses slices; it does
 // no I/O and starts no goroutine.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 //	Offset  Size  Field
 //	 0       4    magic "WEIR"
 //	 4       1    version, 1

@@ -1,5 +1,7 @@
 // Package tlsdial connects to a remote weir, using the address format and environment variables
 // that all client libraries share (docs/reference/wire.md, "Over the network").
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package tlsdial
 
 import (

@@ -1,5 +1,7 @@
 // Package setup holds the code that network sinks share to build a client from their options: connections and the
-// names of columns. It is not promised to other programs.
+// names of columns.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package setup
 
 // ConfigError is a configuration error found while connecting, in a section's options or in a resource

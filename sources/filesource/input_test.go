@@ -18,7 +18,7 @@ func (r *rig) runInputs(all ...Options) (got []string, stats Stats) {
 		for j, p := range o.Paths {
 			o.Paths[j] = filepath.Join(r.dir, p)
 		}
-		inputs = append(inputs, Input{string(rune('a' + i)), o, newRecorder(r.t)})
+		inputs = append(inputs, Input{string(rune('a' + i)), o, recorderOf(r.recorder.Log)})
 	}
 	s, err := NewShared(inputs...)
 	r.must(err)

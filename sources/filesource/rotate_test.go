@@ -36,7 +36,11 @@ func newRecorder(t testing.TB) *recorder {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { log.Close() }) // the disk is in memory
-	return &recorder{Log: log.Writable()[0], times: map[string]int{}, updated: make(chan struct{})}
+	return recorderOf(log.Writable()[0])
+}
+
+func recorderOf(log sources.Log) *recorder {
+	return &recorder{Log: log, times: map[string]int{}, updated: make(chan struct{})}
 }
 
 func (b *recorder) AppendNumbered(

@@ -1,5 +1,7 @@
 // Package filesource follows files and stores each line that is appended to them.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // A stream is the text that a program wrote to a followed path between two rotations. Files come and go, and
 // hold a stream for a while. The log stores each stream's position in the same write as the lines before it.
 //

@@ -155,8 +155,8 @@ func TestAKeyOfAnEarlierReleaseIsStillKnown(t *testing.T) {
 "User-Agent" ["Go-http-client/1.1"]
 
 a`))
-	stored := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
-	if err := stored.Wait(); err != nil {
+	earlier := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
+	if err := earlier.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	log.Close()
@@ -176,8 +176,8 @@ func TestAKeyOfVersion120NeverDropsARequestWithAnUnknownHeader(t *testing.T) {
 	name := sha256.Sum256(fmt.Appendf(nil, `"" record ["" ""] POST "/in"
 "Idempotency-Key" ["k"]
 %x`, sha256.Sum256([]byte("a"))))
-	stored := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
-	if err := stored.Wait(); err != nil {
+	earlier := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
+	if err := earlier.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	log.Close()

@@ -29,12 +29,23 @@ type shard struct {
 }
 
 func (s *shard) Append(d record.Durability, payloads ...[]byte) (wab.Ticket, error) {
+	s.remember(payloads)
+	return s.Log.Append(d, payloads...)
+}
+
+func (s *shard) AppendNumbered(
+	n wab.Numbering, from record.Source, d record.Durability, payloads ...[]byte,
+) (wab.Receipt, error) {
+	s.remember(payloads)
+	return s.Log.AppendNumbered(n, from, d, payloads...)
+}
+
+func (s *shard) remember(payloads [][]byte) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, p := range payloads {
 		s.records = append(s.records, string(p))
 	}
-	s.mu.Unlock()
-	return s.Log.Append(d, payloads...)
 }
 
 func (s *shard) take() []string {

@@ -55,8 +55,8 @@ func TestAKeyOfVersion130WithARetryCounterIsStillKnown(t *testing.T) {
 "Upstash-Retried" ["0"]
 "User-Agent" ["Go-http-client/1.1"]
 %x all headers`, sha256.Sum256([]byte("a"))))
-	stored := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
-	if err := stored.Wait(); err != nil {
+	earlier := pending.AppendOnce(log.Shards()[0], wab.NewWriter("source.http", string(name[:])), [][]byte{[]byte("a")})
+	if err := earlier.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	log.Close()

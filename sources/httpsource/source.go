@@ -2,6 +2,8 @@
 // only after the request is on stable storage. docs/reference/http-source.md lists the responses for
 // each protocol, and docs/sources/otlp.md describes the source of NewOTLP.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // # Memory limits
 //
 // Each of up to Options.MaxConnections connections uses about 100 KiB for headers and buffers; with

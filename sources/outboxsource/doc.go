@@ -1,5 +1,7 @@
 // Package outboxsource relays the rows of an outbox table in PostgreSQL. See docs/reference/outbox.md.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // The table is the only state. A row stays there until every sink has confirmed it, and the WAL holds only a
 // disposable copy. Each poll begins at the table's first row, so there is no position that a late commit or a restored
 // backup could make wrong.

@@ -1,6 +1,8 @@
 // Package tlssource accepts remote producers. They use the Unix socket's protocol over TCP with
 // mutual TLS 1.3 (docs/reference/wire.md, "Over the network").
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // It terminates TLS and passes each connection to the ingest server through a socket pair, so all
 // producers share the same framing, acks, limits and memory budget.
 //

@@ -1,6 +1,8 @@
 // Package weidasource makes a weir a hub: it takes the records of other weirs, which send them either to it
 // (listen.go) or to a queue that it consumes (consume.go). Each record is stored in an envelope with its origin
 // (store.go), once (known.go), and is confirmed or settled only after the sync.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package weidasource
 
 import (

@@ -1,6 +1,4 @@
-// Package vfs is a part of package wab, which programs use instead.
-//
-// It abstracts the file system for weir's logs. Each step that matters for crash safety is a
+// Package vfs abstracts the file system for weir's logs. Each step that matters for crash safety is a
 // separate operation: writing, syncing a file, and syncing its directory.
 package vfs
 

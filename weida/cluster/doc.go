@@ -1,6 +1,8 @@
 // Package cluster replicates weida queues across machines. It requires -tags cluster, because the
 // embedded NATS server that replicates the logs doubles the size of the binary.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 //	producer / consumer ── weida ──▶ any node
 //
 //	proxy       serves every queue's path on every node and forwards traffic to the owner

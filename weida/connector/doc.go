@@ -1,6 +1,8 @@
 // Package connector forwards messages between a queue and another messaging system, at least once
 // in both directions. A broker runs them as docs/weida/connectors.md describes.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 //	address               protocol              Send waits for             Receive acks with
 //	mqtt://host/TOPIC     MQTT 5, QoS 1         PUBACK with a subscriber   PUBACK
 //	amqp://host/QUEUE     AMQP 0-9-1            publisher confirm          basic.ack

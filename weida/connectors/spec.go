@@ -1,6 +1,8 @@
 // Package connectors runs the connectors of a broker or a cluster node: docs/weida/connectors.md. A connector
 // is a client of its queue. It acknowledges a message to one side only after the other has.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // The protocols with a server are in weida/connector and amqp1.go. Those without are in zeromq and nng.go,
 // on top of socket.
 //

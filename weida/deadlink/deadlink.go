@@ -1,4 +1,6 @@
 // Package deadlink names the closing of a connection that no longer carries data (docs/weida/protocol.md, "Stalls").
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package deadlink
 
 import (

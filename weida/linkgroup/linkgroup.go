@@ -1,6 +1,8 @@
 // Package linkgroup lets a consumer with several links to one broker or cluster count as one consumer
 // (docs/weida/protocol.md, "Groups").
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // The links that reach the same queue form a line. The first is active, and the others are standbys:
 //
 //	event                                          result

@@ -1,5 +1,7 @@
 // Package peers is the table of who may connect to a hub or a broker, under which name and with which rights.
 // The table can be replaced while links are open, and then applies to those too.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package peers
 
 import (

@@ -1,6 +1,8 @@
 // Package replication works out the state of a weida cluster from what its nodes report. It does no I/O.
 // The lists, the status page, the metrics, --wait and the checks before a node leaves all use its result.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 //	a replica is   if
 //	reachable      it is a voter of its Raft group, and its node has answered the survey
 //	current        it also follows the leader, and has all that the leader had in the first survey

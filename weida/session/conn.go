@@ -1,8 +1,8 @@
-// Package session is a part of package weida, which programs use instead.
-//
-// It implements the protocol on one connection: the HELLO exchange, routing streams to endpoints,
+// Package session implements the protocol on one connection: the HELLO exchange, routing streams to endpoints,
 // transfers, requests and subscriptions (docs/weida/protocol.md). Dialling and the messaging
 // patterns live in higher layers. Package weida re-exports the names that applications need.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package session
 
 import (

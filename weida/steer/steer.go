@@ -1,5 +1,7 @@
 // Package steer lets a caller in this module choose the link for a weida request, in place of the endpoint's rotation,
 // and delay the redials of a lost link.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package steer
 
 import "context"

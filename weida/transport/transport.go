@@ -3,6 +3,8 @@
 // quictransport implements links over QUIC, and localtransport over sockets and in memory. The
 // layers above (frames, negotiation, patterns) run unchanged over any link.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // A link carries bytes and error codes, and is unaware of frames. The codes are this package's Code
 // constants.
 //

@@ -2,6 +2,8 @@
 // headers, batches, cursor records, the filter grammar, guarantee sets and negotiation. It works on
 // byte slices, does no I/O and starts no goroutines.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // Each half of a stream begins with a frame:
 //
 //	Offset  Size  Field

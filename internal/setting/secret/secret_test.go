@@ -25,8 +25,8 @@ func TestAMissingFileIsNamedUnlessItsNameCouldBeTheSecret(t *testing.T) {
 	}
 }
 
-// save returns the name of a new file with that text.
-func save(t *testing.T, text string) string {
+// fileWith returns the name of a new file with that text.
+func fileWith(t *testing.T, text string) string {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
@@ -44,12 +44,12 @@ func TestSecret(t *testing.T) {
 	}{
 		"none":               {Text{}, "", false},
 		"variable":           {Text{Env: "SECRET_TEST"}, "from the env ", false},
-		"file":               {Text{File: save(t, " a b \r\n")}, " a b ", false},
-		"no final line feed": {Text{File: save(t, "x")}, "x", false},
-		"empty file":         {Text{File: save(t, " \n")}, "", true},
+		"file":               {Text{File: fileWith(t, " a b \r\n")}, " a b ", false},
+		"no final line feed": {Text{File: fileWith(t, "x")}, "x", false},
+		"empty file":         {Text{File: fileWith(t, " \n")}, "", true},
 		"no file":            {Text{File: filepath.Join(t.TempDir(), "none")}, "", true},
 		"file that is too big": {
-			Text{File: save(t, string(bytes.Repeat([]byte("x"), 1<<20+1)))},
+			Text{File: fileWith(t, string(bytes.Repeat([]byte("x"), 1<<20+1)))},
 			"", true,
 		},
 	} {
@@ -97,7 +97,7 @@ func TestSystemdCredentials(t *testing.T) {
 }
 
 func TestTLSFaults(t *testing.T) {
-	text := save(t, "no PEM")
+	text := fileWith(t, "no PEM")
 	for name, tc := range map[string]struct {
 		files TLS
 		want  string

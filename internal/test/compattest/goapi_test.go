@@ -16,31 +16,52 @@ import (
 	"testing"
 )
 
-func TestCompatibleGoAPI(t *testing.T) {
-	var snapshots []string // the cluster build must keep the promises of the default build too
-	for _, tags := range []string{"", "cluster"} {
-		snapshots = append(snapshots, strings.TrimSuffix("go-"+tags, "-"))
-		t.Run("tags="+tags, func(t *testing.T) {
-			b := compile(t, tags)
-			var public []*types.Package
-			for _, p := range b.ours {
-				if p.Name == "main" || strings.Contains(p.ImportPath+"/", "/internal/") {
-					continue
-				}
-				pkg, err := b.importer.Import(p.ImportPath)
-				if err != nil {
-					t.Fatal(err)
-				}
-				public = append(public, pkg)
-			}
-			recorded := ""
-			for _, name := range snapshots {
-				text, _ := os.ReadFile("snapshots/" + name + ".txt") // Check reports the error
-				recorded += string(text)
-			}
-			Check(t, goFacts(public, recorded), snapshots...)
-		})
+// promisedWhole are the packages of docs/reference/compatibility.md whose every exported name is promised.
+const promisedWhole = "clients/go spool sinks wab/record weida weida/queue weida/weidaraft weida/zmq weida/web"
+
+// promisedInPart has the other packages of that page, each with patterns for the names that the manual shows.
+func promisedInPart() map[string]string {
+	all := map[string]string{
+		"wab": `Open Options Options\.Observer Position Log\.(Shards|Close) Shard\.(Append|Cursor|NewReader|Confirm) ` +
+			`Ticket\.Wait Reader\.(Wait|Next|Position|Close)`,
+		"drain":            `New Drain\.Run Options Options\.(Linger|OrderKey|SpillBusyKeys|Observer)`,
+		"drain/deadletter": `Open Options Store\.Close`,
+		"wab/vfs":          `OpenPrivate \w*Dir\.Close`,
+		"sinks/sinktest":   `Run`,
+		"weida/broker":     `RecordIDExtension`,
 	}
+	for name := range strings.FieldsSeq("clickhouse file http kafka mysql nats otlp pg s3 weida") {
+		all["sinks/"+name+"sink"] = `New Options Options\.\w+ Sink\.(Deliver|Close)`
+	}
+	return all
+}
+
+func TestCompatibleGoAPI(t *testing.T) {
+	b := compile(t, "")
+	load := func(path string) *types.Package {
+		pkg, err := b.importer.Import(module + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return pkg
+	}
+	var whole []*types.Package
+	for path := range strings.FieldsSeq(promisedWhole) {
+		whole = append(whole, load(path))
+	}
+	recorded, _ := os.ReadFile("snapshots/go.txt") // Check reports the error
+	facts := goFacts(whole, string(recorded))
+	// The methods of options serve the daemon's configuration, and so does the field InURL.
+	notShown := regexp.MustCompile(`\.Options\.(InURL:|\w+: (pointer )?method)|: comparable$`)
+	for path, names := range promisedInPart() {
+		shown := regexp.MustCompile("^" + path + `(\.(` + strings.ReplaceAll(names, " ", "|") + "))?: ")
+		for fact, isWorthRecording := range goFacts([]*types.Package{load(path)}, string(recorded)) {
+			if shown.MatchString(fact) && !notShown.MatchString(fact) {
+				facts[fact] = isWorthRecording
+			}
+		}
+	}
+	Check(t, facts, "go")
 }
 
 // goAPI collects the facts about Go packages.

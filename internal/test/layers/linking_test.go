@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"regexp"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -18,13 +18,13 @@ import (
 const module = "github.com/weir-agent/weir"
 
 type listed struct {
-	ImportPath, Name, Doc string
-	Imports, GoFiles      []string
+	ImportPath, Name string
+	Imports, GoFiles []string
 }
 
 func goList(t *testing.T) []listed {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "cluster", "-json=ImportPath,Name,Doc,Imports,GoFiles", module+"/...")
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-tags", "cluster", "-json=ImportPath,Name,Imports,GoFiles", module+"/...")
 	cmd.Dir = launchtest.Root() // which keeps go test from caching the result past a change
 	out, err := cmd.Output()
 	if err != nil {
@@ -42,21 +42,29 @@ func goList(t *testing.T) []listed {
 	}
 }
 
-// A package that users can import is on the page of the Go API, or its first sentence names the one to use.
+// A package that users can import is on the page of the Go API, or its comment says that it is not promised.
 func TestUsersFindTheirPackage(t *testing.T) {
 	testtier.Extended(t)
-	page, err := os.ReadFile("../../../docs/reference/compatibility.md")
-	if err != nil {
-		t.Fatal(err)
+	read := func(path ...string) string {
+		text, err := os.ReadFile(filepath.Join(launchtest.Root(), filepath.Join(path...)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
 	}
-	plugin := regexp.MustCompile(`^sinks/(\w+sink|discard)$|^sources/\w+source$`) // the page names their directories
+	page := read("docs/reference/compatibility.md")
 	for _, p := range goList(t) {
 		name := strings.TrimPrefix(p.ImportPath, module+"/")
 		if p.Name == "main" || len(p.GoFiles) == 0 || slices.Contains(strings.Split(name, "/"), "internal") {
 			continue
 		}
-		if named := plugin.MatchString(name) || strings.Contains(string(page), "`"+name+"`"); named == strings.Contains(p.Doc, " instead") {
-			t.Errorf("%s: docs/reference/compatibility.md names it: %v; its first sentence is %q", name, named, p.Doc)
+		isNamed := strings.Contains(page, "`"+name+"`")
+		saysSo := slices.ContainsFunc(p.GoFiles, func(file string) bool {
+			return strings.Contains(read(name, file), "\n// This package is not promised")
+		})
+		if isNamed == saysSo {
+			t.Errorf("%s: docs/reference/compatibility.md names it: %t; it says that it is not promised: %t",
+				name, isNamed, saysSo)
 		}
 	}
 }

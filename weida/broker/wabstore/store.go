@@ -1,6 +1,8 @@
 // Package wabstore stores a broker's queue in a wab log, so that its messages, attempts,
 // settlements and known ids survive a process crash or power loss.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // Every change is a record. Messages and attempts reach Options.Durability before Append returns. A
 // step with only settlements is Buffered, since losing one merely causes a redelivery that is
 // marked as such.

@@ -1,5 +1,7 @@
 // Package socket runs the TCP connections of a protocol that has no server, such as ZeroMQ: it dials
 // one peer or listens for several, and passes messages between each and a queue.
+//
+// This package is not promised to other programs: see docs/reference/compatibility.md.
 package socket
 
 import (

@@ -1,5 +1,7 @@
 // Package zeromq converts between messages and the frames of a ZeroMQ socket.
 //
+// This package is not promised to other programs: see docs/reference/compatibility.md.
+//
 // It uses a zmq.Conn for each peer instead of a socket with queues, because the connector must know that a message
 // was written, and must acknowledge each request to the peer that sent it.
 package zeromq

@@ -122,5 +122,5 @@ func (s sinkJudge) queueHasRoom() bool {
 	if s.state.Spill != nil {
 		used += s.state.Spill.Bytes
 	}
-	return used < deadletter.Spilled.Share(s.state.DeadLetters.MaxBytes)
+	return used < deadletter.Share(deadletter.Spilled, s.state.DeadLetters.MaxBytes)
 }
