@@ -457,9 +457,9 @@ func TestSplit(t *testing.T) {
 
 func TestNewFailsOnMissingFiles(t *testing.T) {
 	for _, o := range []Options{
-		{CAFile: "none"},
+		{CAFile: "./none"},
 		{PasswordFile: "./none"},
-		{CertFile: "none", KeyFile: "none", CAFile: ""},
+		{CertFile: "./none", KeyFile: "./none", CAFile: ""},
 	} {
 		o.URL = "postgres://weir@127.0.0.1:1/weir?sslmode=require"
 		if s, err := New(o); err == nil || !strings.Contains(err.Error(), "none") {

@@ -29,7 +29,7 @@ func (l Login) Config() (*pgx.ConnConfig, error) {
 		if e, ok := errors.AsType[*pgconn.ParseConfigError](err); ok && e.Unwrap() != nil {
 			err = e.Unwrap() // omit the URL
 		}
-		return nil, fmt.Errorf("url or TLS files: %w", err)
+		return nil, fmt.Errorf("url: %w", err)
 	}
 	if l.Password.Set() {
 		config.Password = password

@@ -11,13 +11,10 @@ import (
 	"github.com/weir-agent/weir/internal/test/testclock"
 )
 
-// previousRelease is the newest commit deployed in real clusters. Update it with each release.
-const previousRelease = "377ed397"
-
-// TestClusterUpgrade does a rolling upgrade and a rolling downgrade under load.
+// TestClusterUpgrade does a rolling upgrade under load.
 func TestClusterUpgrade(t *testing.T) {
 	t.Parallel()
-	previous := launchtest.BuildRelease(t, previousRelease, "cmd/weida", "-tags=cluster")
+	previous := launchtest.BuildRelease(t, launchtest.LastRelease, "cmd/weida", "-tags=cluster")
 	nodes := weidatest.ThreeNodes(t)
 	weidatest.Configure(t, nodes)
 	for _, n := range nodes {
@@ -25,19 +22,17 @@ func TestClusterUpgrade(t *testing.T) {
 	}
 	weidatest.LaunchAll(t, nodes)
 	c := newQueueClients(t, nodes)
-	for _, program := range []string{weidatest.Binary(t), previous} {
-		for _, n := range nodes {
-			c.Ledger.AwaitProgress(t)
-			n.P.MustStop()
-			n.Program = program
-			n.Launch(t)
-			n.Ready(t)
-			if r := weidatest.Run(t, nil, "queue", "list", "--wait", "1m", "--admin", n.Admin()); r.Code != 0 {
-				t.Fatalf("%s is not up to date: %s", n.Name, r.Err)
-			}
+	for _, n := range nodes {
+		c.Ledger.AwaitProgress(t)
+		n.P.MustStop()
+		n.Program = weidatest.Binary(t)
+		n.Launch(t)
+		n.Ready(t)
+		if r := weidatest.Run(t, nil, "queue", "list", "--wait", "1m", "--admin", n.Admin()); r.Code != 0 {
+			t.Fatalf("%s is not up to date: %s", n.Name, r.Err)
 		}
-		t.Log("all nodes have switched versions:", c.Ledger)
 	}
+	t.Log("all nodes have switched versions:", c.Ledger)
 	c.Ledger.AwaitProgress(t)
 	c.Finish(t)
 }

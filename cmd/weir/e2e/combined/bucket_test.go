@@ -23,7 +23,7 @@ func (h *history) startBucket() {
 }
 
 func (h *history) handsOff() bool {
-	return h.settings["site.handoff"] != "" && h.program == h.programs.current
+	return h.settings["site.handoff"] != ""
 }
 
 // deleteDisownedBacklogs does what docs/reference/handoff.md, "A disk that survives", asks of an operator before a

@@ -18,34 +18,22 @@ import (
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
-// previousRelease is the commit that a rollback goes to.
-const previousRelease = "377ed397"
-
 var (
 	histories = flag.Int("histories", 0, "how many histories to run; default 40, or 10 with -short")
 	firstSeed = flag.Uint64("seed", 1, "the seed of the first history")
 	patience  = flag.Duration("patience", launch.Timeout, "how long weir may make no progress")
-	previous  = flag.String("previous", "", "roll back to this binary, instead of building the previous release")
 	diaries   = flag.Bool("diaries", false, "print what happened in each history, also if it passed")
 )
 
-func binaries(t *testing.T) programs {
+func binary(t *testing.T) string {
 	t.Helper()
 	testtier.Full(t)
 	launchtest.Missing(t, disktest.Available())
-	p := programs{current: weirtest.Binary(t), previous: *previous}
-	if p.previous == "" {
-		p.previous = *weirtest.OlderProgram
-	}
-	if p.previous == "" {
-		p.previous = launchtest.BuildRelease(t, previousRelease, "cmd/weir")
-	}
-	p.newKeys = keysAddedSince(t, p.previous, p.current)
-	return p
+	return weirtest.Binary(t)
 }
 
 // check runs a plan, and fails the test with all that is needed to repeat and shrink it.
-func check(t *testing.T, p plan, weir programs, shrinkArgs string) outcome {
+func check(t *testing.T, p plan, weir, shrinkArgs string) outcome {
 	t.Helper()
 	result, err := runPlan(p, weir)
 	if err != nil {
@@ -63,7 +51,7 @@ func check(t *testing.T, p plan, weir programs, shrinkArgs string) outcome {
 // Whatever is combined, the guarantees hold.
 func TestFeaturesTogether(t *testing.T) {
 	t.Parallel()
-	weir := binaries(t)
+	weir := binary(t)
 	count := *histories
 	if count == 0 {
 		count = testtier.Size(10, 40)
@@ -97,7 +85,7 @@ func TestFeaturesTogether(t *testing.T) {
 // Each plan in testdata tells the story of a fault that was found, in a form that no change of the draw affects.
 func TestFixedPlans(t *testing.T) {
 	t.Parallel()
-	weir := binaries(t)
+	weir := binary(t)
 	files, err := filepath.Glob("testdata/*.plan")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no plans: %v", err)

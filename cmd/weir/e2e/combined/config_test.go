@@ -132,12 +132,8 @@ func sinkSettings(d *destination, endpointURL string, run int) settings {
 const singleSink = "default"
 
 func (h *history) configText(run int) string {
-	var omitted keySet
-	if h.program == h.programs.previous {
-		omitted = h.programs.newKeys // as the steps of a rollback say
-	}
 	daemon := daemonSettings(h.settings, h.dir, h.disk.dataDir())
-	return configText(daemon, h.model.sinks(), h.endpoint.URL, run, omitted)
+	return configText(daemon, h.model.sinks(), h.endpoint.URL, run, nil)
 }
 
 func configText(daemon settings, sinks []*destination, endpointURL string, run int, omitted keySet) string {

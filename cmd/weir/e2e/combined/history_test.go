@@ -16,15 +16,8 @@ import (
 	"github.com/weir-agent/weir/internal/test/memorys3"
 )
 
-// programs are the binaries of the weir under test, and of the release before it.
-type programs struct {
-	current, previous string
-	newKeys           keySet // the settings that previous lacks
-}
-
 // A history is one run of a plan.
 type history struct {
-	programs programs
 	settings settings // those of the plan, as the steps have changed them
 	dir      string
 	disk     *disk
@@ -66,14 +59,14 @@ type outcome struct {
 }
 
 // runPlan runs a plan in a directory of its own. An error means that it could not begin or clean up.
-func runPlan(p plan, binaries programs) (result outcome, err error) {
+func runPlan(p plan, program string) (result outcome, err error) {
 	dir, err := os.MkdirTemp("", "weir")
 	if err != nil {
 		return result, err
 	}
 	defer os.RemoveAll(dir)
 	h := &history{
-		programs: binaries, program: binaries.current, settings: maps.Clone(p.settings), dir: dir,
+		program: program, settings: maps.Clone(p.settings), dir: dir,
 		model: newModel(p.settings), keys: []string{strings.Repeat("5a", 32)},
 		began: time.Now(), activity: newActivity(),
 	}

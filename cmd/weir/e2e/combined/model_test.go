@@ -34,9 +34,6 @@ type record struct {
 	// handedOver means that it may have been a failed letter of a sink that lost its source. After a requeue, the
 	// other sinks get it even if they have it, unless they keep an order.
 	handedOver bool
-	// requeuedByPrevious means that the previous release may have requeued it for a removed sink. That release gives it
-	// to the sinks with an order too.
-	requeuedByPrevious bool
 }
 
 func (r *record) String() string { return fmt.Sprintf("record %d of key %s", r.number, r.key) }
@@ -105,8 +102,6 @@ type destination struct {
 
 	// knownFrom is the first record since the sink was added or got a source. It cannot prove that it has earlier ones.
 	knownFrom int
-	// hasGained means that it has gained a source. The previous release forgets what it had finished ahead by then.
-	hasGained bool
 	// calm means that nothing has happened that may repeat a record, since the sink was last idle.
 	calm bool
 	// troubled means that a request has failed since the sink was last idle, so records may be parked.
@@ -260,7 +255,7 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 	}
 	c := &d.claims[r.number]
 	if c.stage != absent {
-		mayBeRequeued := r.handedOver && !d.isOrdered() || r.requeuedByPrevious
+		mayBeRequeued := r.handedOver && !d.isOrdered()
 		excused := mayBeAbandoned || c.mayBeLost || mayBeRequeued || c.stage == arrived && !d.calm
 		if !excused {
 			m.violate("duplicate", "destination %d got %v again, without a crash or a failure to explain it", d.slot, r)
@@ -329,7 +324,6 @@ func (d *destination) noteDuplicate(r *record, mayBeAbandoned bool) {
 	switch {
 	case r.number >= d.newest[group]:
 		delete(d.rewound, group)
-	case r.requeuedByPrevious:
 	case d.keepsPlace(r) && !mayBeAbandoned:
 		d.rewound[group] = r
 	}

@@ -104,7 +104,6 @@ func (h *history) awaitIdle(d *destination) {
 			return state.Balance.Waiting == 0 || len(st.RemovedSinks) > 0 || state.DeadLetters.Records > 0
 		}
 		for _, removed := range st.RemovedSinks {
-			h.noteRequeueOfRemovedSink()
 			h.requeueAll(removed.Name)
 		}
 		if state.DeadLetters.Final > 0 {

@@ -63,7 +63,7 @@ var states = []state{
 var events = []string{
 	"kill", "restart", "reload", "refusal", "full disk", "disk fault", "discard", "expiry", "requeue", "drop", "erase",
 	"replay", "added sink", "removed sink", "renamed sink", "changed route", "key rotation", "backup",
-	"restore", "merge", "rescue", "rollback",
+	"restore", "merge", "rescue",
 }
 
 // neverTogether lists the pairs that cannot be active together, with the reason.

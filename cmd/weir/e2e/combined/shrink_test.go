@@ -52,7 +52,7 @@ func TestShrink(t *testing.T) {
 	if !*shrinking {
 		t.Skip("needs -shrink")
 	}
-	weir := binaries(t)
+	weir := binary(t)
 	p := draw(*firstSeed)
 	if *planFile != "" {
 		p = readPlan(t, *planFile)
@@ -74,7 +74,7 @@ func TestShrink(t *testing.T) {
 }
 
 // findFailure returns a run of the plan that breaks the rule, or nil. An empty rule stands for any.
-func findFailure(t *testing.T, p plan, weir programs, rule string) *outcome {
+func findFailure(t *testing.T, p plan, weir, rule string) *outcome {
 	var failure atomic.Pointer[outcome]
 	var runs sync.WaitGroup
 	for range *attempts {

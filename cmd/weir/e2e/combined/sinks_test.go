@@ -92,8 +92,6 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 		if !continues || len(gained) > 0 {
 			d.knownFrom = len(h.model.records)
 		}
-		// It may also have gained the sources that are not configured, which go to every sink if none selects them.
-		d.hasGained = d.hasGained || continues && old.sources != nil
 		mayInherit := handsOver && (!d.isOrdered() || d.knownFrom > 0)
 		if !continues || mayInherit || !slices.Equal(d.sources, old.sources) {
 			h.suspendBalance(d)

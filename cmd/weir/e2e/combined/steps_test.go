@@ -61,7 +61,6 @@ func stepKinds() []stepKind {
 		{name: "restore", weight: 2, do: (*history).restore},
 		{name: "merge", weight: 2, do: (*history).merge},
 		{name: "rescue", weight: 2, do: (*history).rescue, commands: oneOf("replay")},
-		{name: "rollback", weight: 2, do: (*history).rollBack},
 	}
 }
 

@@ -282,9 +282,7 @@ func TestTheCheckRefusesWhatAStartRefuses(t *testing.T) {
 			if c.verdict == refused && !strings.Contains(out, c.mention) {
 				t.Errorf("the check does not list %q:\n%s", c.mention, out)
 			}
-			if *weirtest.OlderProgram == "" {
-				s.wantCheck(c.verdict != starts, "--as-daemon")
-			}
+			s.wantCheck(c.verdict != starts, "--as-daemon")
 			if !maps.Equal(s.files(), before) || s.contacts.Load() > 0 {
 				t.Errorf("the check made %d connections, and changed %v to %v", s.contacts.Load(), before, s.files())
 			}
@@ -298,7 +296,7 @@ func TestTheCheckRefusesWhatAStartRefuses(t *testing.T) {
 			if started != (c.verdict == starts) || !strings.Contains(log, c.mention) {
 				t.Fatalf("started = %t, want an error with %q if not:\n%s", started, c.mention, log)
 			}
-			if c.verdict == starts && *weirtest.OlderProgram == "" {
+			if c.verdict == starts {
 				s.wantCheck(false, "--as-daemon")
 			}
 		})

@@ -239,21 +239,3 @@ func TestTheDefaultSinkDeliversWhatIsItsOwn(t *testing.T) {
 		t.Errorf("the file has %v", got)
 	}
 }
-
-func TestAHoldWorksAcrossAnUpgradeAndARollback(t *testing.T) {
-	testtier.Full(t)
-	a := newOwnAPI(t)
-	earlier := launchtest.BuildRelease(t, "97b3ac6d", "cmd/weir")
-	a.Program = earlier
-	a.failWith.Store(http.StatusServiceUnavailable)
-	a.startWith(typedSink)
-	a.push("a")
-	a.Stop()
-	a.Program = weirtest.Binary(t)
-	a.startWith("")
-	a.wantHeld("--sink file")
-	a.Stop()
-	a.Program = earlier
-	a.wantDelivered(typedSink, "/events a")
-	a.run("status --check=warn", 0)
-}

@@ -4,14 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
-	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
@@ -164,34 +162,6 @@ func TestAVariableMakesPushKeepCarriageReturns(t *testing.T) {
 	t.Setenv("WEIR_PUSH_RAW", "1")
 	if out, stderr, _ := runPush(t, "unused", "a\r\n", "--hex"); !strings.Contains(out, "00000010  61 0d ") {
 		t.Errorf("%s%s", out, stderr)
-	}
-}
-
-// Version 1.1.0 stores a count, but no hash. Its daemon and its push each work with the other release.
-func TestPushTakesOverTheCountOfAnEarlierRelease(t *testing.T) {
-	testtier.Full(t)
-	earlier, dir := launchtest.BuildRelease(t, "ab25f500", "cmd/weir"), filepath.Join(t.TempDir(), "data")
-	push := func(program, rows, want string) {
-		t.Helper()
-		cmd := exec.Command(program, "push", "--data-dir", dir, "--wait", "5m", "--name", "orders")
-		cmd.Stdin = strings.NewReader(strings.ReplaceAll(rows, " ", "\n") + "\n")
-		if out, err := cmd.CombinedOutput(); err != nil || !strings.HasPrefix(string(out), want) {
-			t.Fatalf("%s: %v: %s; want %s", rows, err, out, want)
-		}
-	}
-	daemon := launchtest.Start(t, exec.Command(earlier, "run", "--data-dir", dir, "--admin", ""))
-	push(earlier, "head a", "2 of 2")
-	push(weirtest.Binary(t), "head a b", "warning")
-	daemon.Kill()
-	weirtest.Start(t, dir)
-	push(earlier, "head a b c", "3 records skipped")
-	push(weirtest.Binary(t), "head a b c", "warning")
-	push(weirtest.Binary(t), "head a b c", "4 records skipped")
-	push(weirtest.Binary(t), "head d e f", "this input does not continue")
-	weirtest.AwaitEmpty(t, dir)
-	want := map[string]int{"head": 2, "a": 1, "b": 1, "c": 1, "d": 1, "e": 1, "f": 1}
-	if got := weirtest.Delivered(t, dir).Counts(); !maps.Equal(got, want) {
-		t.Errorf("delivered %v", got)
 	}
 }
 

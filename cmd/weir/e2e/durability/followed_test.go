@@ -310,7 +310,7 @@ func TestFaultsOfOtherShippers(t *testing.T) {
 			f, config := &followed{newRig(t, filepath.Join(own, "data")), logs}, filepath.Join(own, "weir.toml")
 			path := f.at(cmp.Or(c.path, "app.log"))
 			weirtest.WriteFile(t, config, fmt.Sprintf("[source.file]\npaths = [%q]\n%s\n", path, c.settings))
-			f.Program, f.Args = cmp.Or(*weirtest.OlderProgram, f.Program), []string{"--config", config}
+			f.Args = []string{"--config", config}
 			f.end.up.Store(true)
 			c.run(f)
 			f.arrive()

@@ -4,14 +4,12 @@ package durability
 
 import (
 	"bytes"
-	"cmp"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
@@ -23,7 +21,6 @@ func TestAFullVolumeIsNamedAndAGrownOneIsUsed(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(volume, syscall.MNT_DETACH) }) // otherwise removing it fails the test
 	w := launchtest.NewWeir(t, filepath.Join(volume, "data"))
-	w.Program = cmp.Or(*weirtest.OlderProgram, w.Program)
 	w.Start()
 	run := func(args ...string) string {
 		out, _ := w.Command(args...).CombinedOutput() // the text shows a failure

@@ -41,7 +41,6 @@ func newSpillRig(t *testing.T, dir string) *spillRig {
 	r := &spillRig{t: t, data: filepath.Join(dir, "data"), file: filepath.Join(t.TempDir(), "weir.toml")}
 	r.gatedEndpoint = newGatedEndpoint(t)
 	r.Weir = launchtest.NewWeir(t, r.data, "WEIR_CONFIG="+r.file, "SPILL_KEY="+strings.Repeat("5a", 32))
-	r.Program = cmp.Or(*weirtest.OlderProgram, r.Program)
 	r.sinks = []spillSink{{name: "first", path: gatedPath}}
 	return r
 }

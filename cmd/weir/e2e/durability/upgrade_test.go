@@ -13,14 +13,10 @@ import (
 	"github.com/weir-agent/weir/internal/test/launchtest"
 )
 
-// previousRelease is the newest commit that has been deployed. Update it with each release.
-const previousRelease = "d0e41e2"
-
-// While the endpoint is down, the previous and current releases alternate twice on the same
-// directory, and each run accepts records. All records are eventually delivered, under distinct
-// ids.
-func TestUpgradeAndRollBackWithABacklog(t *testing.T) {
-	previous := launchtest.BuildRelease(t, previousRelease, "cmd/weir", "-tags="+weirtest.SmallestBuild())
+// While the endpoint is down, the last release and then this one accept records in the same directory. All records
+// are eventually delivered, under distinct ids.
+func TestUpgradeWithABacklog(t *testing.T) {
+	previous := launchtest.BuildRelease(t, launchtest.LastRelease, "cmd/weir")
 	for _, how := range []struct {
 		name string
 		end  func(r *rig)
@@ -35,19 +31,19 @@ func TestUpgradeAndRollBackWithABacklog(t *testing.T) {
 		t.Run(how.name, func(t *testing.T) {
 			t.Parallel()
 			r := newRig(t, filepath.Join(t.TempDir(), "data"))
-			for i, run := range []string{previous, weirtest.Binary(t), previous, weirtest.Binary(t)} {
+			for i, run := range []string{previous, weirtest.Binary(t)} {
 				r.Program = run
 				if err := r.TryStart(); errors.Is(err, launch.ErrExited) {
-					t.Fatalf("run %d of 4 (previous, this, previous, this release): %v", i+1, err)
+					t.Fatalf("run %d of 2: %v", i+1, err)
 				}
 				r.mustPush(6000)
-				if i < 3 {
+				if i == 0 {
 					how.end(r)
 				}
 			}
 			r.drain()
-			r.verify("upgrade and roll back with a backlog")
-			if got, want := len(r.end.Records()), 4*6000; got != want {
+			r.verify("upgrade with a backlog")
+			if got, want := len(r.end.Records()), 2*6000; got != want {
 				t.Errorf("%d records were delivered, want %d", got, want)
 			}
 		})

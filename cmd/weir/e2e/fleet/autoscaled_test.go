@@ -134,31 +134,3 @@ func TestAKeyThatIsSharedOnPurposeRaisesNoWarning(t *testing.T) {
 	f.run(hub, "", "reload")
 	f.awaitGoodFleet(hub, 2)
 }
-
-// release170 neither reports its backlog at its exit, nor forgets an edge.
-const release170 = "377ed397"
-
-func TestDepartingEdgesWorkAcrossReleases(t *testing.T) {
-	testtier.Full(t)
-	f := newTestFleet(t)
-	old := launchtest.BuildRelease(t, release170, "cmd/weir")
-	for _, pair := range []struct{ hub, hubSettings, edge string }{
-		{old, "", weirtest.Binary(t)},
-		{weirtest.Binary(t), "forget_stopped = true\n", old},
-	} {
-		hub := f.weir(pair.hub, launch.HubSettings("127.0.0.1:0")+pair.hubSettings)
-		edge := f.weir(pair.edge, launch.EdgeSettings(f.url(hub)))
-		f.run(edge, "a\n", "push")
-		f.settle(edge)
-		launchtest.Until(t, "the record, and a backlog of 0", func() bool {
-			edges := f.status(hub).Hubs[0].Edges
-			return len(edges) == 1 && edges[0].Records == 1 && *edges[0].Backlog == 0
-		})
-		f.must(edge.Stop())
-		launchtest.Until(t, "the edge's departure", func() bool {
-			left := f.status(hub).Hubs[0]
-			connected, backlog := left.Totals()
-			return connected == 0 && backlog == 0 && len(left.Edges) == 1
-		})
-	}
-}

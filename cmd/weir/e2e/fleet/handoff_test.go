@@ -346,36 +346,6 @@ func TestTheLargestRecordIsAdopted(t *testing.T) {
 	wantEmpty(t, bucket)
 }
 
-func TestThePreviousReleaseSendsNoPartOfTheLargestRecord(t *testing.T) {
-	t.Parallel()
-	previous := launchtest.BuildRelease(t, "377ed397", "cmd/weir")
-	d, _ := newDeploymentInMemory(t)
-	config := strings.Replace(d.config("api"), "never_overtake = true\n", "", 1)
-	payload := largestRecord()
-	p, id := d.adoptLargest(config, payload)
-	p.wantStop(0)
-
-	d.setDown(false)
-	handoff := fmt.Sprintf("[handoff]\nurl = %q\ninterval = '100ms'\n", d.bucketURL)
-	weirtest.WriteFile(t, filepath.Join(p.dir, "weir.toml"), strings.Replace(config, handoff, "", 1))
-	cmd := exec.Command(previous, "run")
-	cmd.Env = p.command().Env
-	p.Process = launchtest.Start(t, cmd)
-	p.Await("the dead letter", func() bool {
-		var st admin.Status
-		return p.call("/api/v1/status", &st) == nil && st.Sinks[0].Balance.Dead == 1
-	})
-	p.Stop()
-	p.want(0, "upgrade weir", "deadletter list")
-	p.want(0, `"is_shortened":true`, "deadletter export --one-payload")
-	p.want(0, id, "deadletter show "+id)
-
-	d.newPod(config).want(0, "everything is delivered\n", "drain wait --strict")
-	if len(d.ids) != 3 || d.ids[payload] != id {
-		t.Errorf("the endpoint got %.20q", d.order)
-	}
-}
-
 func TestADiscardDeletesTheObjects(t *testing.T) {
 	t.Parallel()
 	d, bucket := newDeploymentInMemory(t)

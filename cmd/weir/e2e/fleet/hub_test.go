@@ -127,9 +127,10 @@ func TestAChainKeepsIDs(t *testing.T) {
 	chainKeepsIDs(t, weirtest.Binary(t), launchtest.Build(t, "cmd/weida"))
 }
 
-func TestAChainWithOlderReleases(t *testing.T) {
+func TestAChainWithTheLastRelease(t *testing.T) {
 	t.Parallel()
-	chainKeepsIDs(t, launchtest.BuildRelease(t, "ab25f500", "cmd/weir"), launchtest.BuildRelease(t, "ab25f500", "cmd/weida"))
+	edge := launchtest.BuildRelease(t, launchtest.LastRelease, "cmd/weir")
+	chainKeepsIDs(t, edge, launchtest.BuildRelease(t, launchtest.LastRelease, "cmd/weida"))
 }
 
 func TestABacklogOfRequestsOutlivesItsFormat(t *testing.T) {

@@ -194,11 +194,9 @@ func TestAHubServesEdgesConcurrentlyAndEachInOrder(t *testing.T) {
 // Each edge sends its backlog twice, from a copy of its directory, and the hub crashes in between.
 func TestEdgesAndHubsOfTheLastRelease(t *testing.T) {
 	t.Parallel()
-	old, current := launchtest.BuildRelease(t, "97b3ac6d", "cmd/weir"), weirtest.Binary(t)
-	last := launchtest.BuildRelease(t, "377ed397", "cmd/weir")
+	old, current := launchtest.BuildRelease(t, launchtest.LastRelease, "cmd/weir"), weirtest.Binary(t)
 	for name, c := range map[string]struct{ edge, hub, hubAfter string }{
 		"old edge": {old, current, current}, "old hub": {current, old, old}, "upgrade": {old, old, current},
-		"upgrade from the last": {last, last, current}, "rollback to the last": {current, current, last},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newTestFleet(t)

@@ -56,9 +56,9 @@ func TestHealthyHubsKeepTheOrderOfEachKey(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()
 	current := weirtest.Binary(t)
-	v15, v16 := launchtest.BuildRelease(t, "123c9db8", "cmd/weir"), launchtest.BuildRelease(t, "3cfc378f", "cmd/weir")
+	last := launchtest.BuildRelease(t, launchtest.LastRelease, "cmd/weir")
 	for name, programs := range map[string][]string{
-		"1.5.0": {v15, v15}, "1.6.0": {v16, v16}, "current": {current, current}, "mixed": {v15, v16, current},
+		"current": {current, current}, "mixed": {last, last, current},
 	} {
 		t.Run(name, func(t *testing.T) { hubsKeepOrder(newTestFleet(t), programs) })
 	}

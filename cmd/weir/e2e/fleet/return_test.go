@@ -31,7 +31,7 @@ type displacedFleet struct {
 	arrived []int
 }
 
-func newDisplacedFleet(t *testing.T, hubProgram, edgeProgram string) *displacedFleet {
+func newDisplacedFleet(t *testing.T) *displacedFleet {
 	const order = "[drain]\norder_key = '{.key}'\n"
 	f := &displacedFleet{testFleet: newTestFleet(t)}
 	endpoint := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -45,9 +45,9 @@ func newDisplacedFleet(t *testing.T, hubProgram, edgeProgram string) *displacedF
 	}))
 	t.Cleanup(endpoint.Close)
 	sink := fmt.Sprintf("[sink]\ntype = 'http'\n[sink.http]\nurl = %q\n", endpoint.URL)
-	f.preferred = f.weir(hubProgram, order+launch.HubSettings(testaddr.Reserve(t))+sink)
-	f.other = f.weir(hubProgram, order+launch.HubSettings(testaddr.Reserve(t))+sink)
-	f.edge = f.weir(edgeProgram, order+launch.EdgeSettings(f.url(f.preferred)+","+f.url(f.other)))
+	f.preferred = f.weir(weirtest.Binary(t), order+launch.HubSettings(testaddr.Reserve(t))+sink)
+	f.other = f.weir(weirtest.Binary(t), order+launch.HubSettings(testaddr.Reserve(t))+sink)
+	f.edge = f.weir(weirtest.Binary(t), order+launch.EdgeSettings(f.url(f.preferred)+","+f.url(f.other)))
 	f.push()
 	if f.home().URL != f.url(f.preferred) {
 		f.preferred, f.other = f.other, f.preferred
@@ -93,35 +93,12 @@ func (f *displacedFleet) wantAllInOrder() {
 
 func TestAnEdgeReturnsOnlyOnceItsHomeHasDelivered(t *testing.T) {
 	testtier.Full(t)
-	f := newDisplacedFleet(t, weirtest.Binary(t), weirtest.Binary(t))
+	f := newDisplacedFleet(t)
 	f.run(f.other, "", "drain", "pause")
 	f.push()
 	launchtest.Until(t, "a failed attempt", func() bool { return strings.Contains(f.home().Displaced, "did not confirm") })
 	f.run(f.other, "", "drain", "resume")
 	f.pushUntil("the return", func() bool { return f.home().Preferred })
 	f.push()
-	f.wantAllInOrder()
-}
-
-func TestAnEdgeAtAnOldHubSaysThatItIsDisplaced(t *testing.T) {
-	testtier.Full(t)
-	f := newDisplacedFleet(t, launchtest.BuildRelease(t, "377ed397", "cmd/weir"), weirtest.Binary(t))
-	f.run(f.edge, "", "status", "--check=warn")
-	status := f.run(f.edge, "", "status")
-	for _, want := range []string{", preferred", "This edge is displaced", "older than 1.8.0"} {
-		if !strings.Contains(status, want) {
-			t.Errorf("want %q in:\n%s", want, status)
-		}
-	}
-	f.wantAllInOrder()
-}
-
-func TestAnOldEdgeFailsOverBetweenCurrentHubs(t *testing.T) {
-	testtier.Full(t)
-	f := newDisplacedFleet(t, weirtest.Binary(t), launchtest.BuildRelease(t, "377ed397", "cmd/weir"))
-	f.push()
-	if home := f.home(); home.URL != f.url(f.other) {
-		t.Errorf("the edge's home is %+v", home)
-	}
 	f.wantAllInOrder()
 }

@@ -54,9 +54,6 @@ func hasCondition(st *admin.Status, names ...string) bool {
 func (s *site) audit() {
 	s.t.Helper()
 	st := s.look()
-	if *weirtest.OlderProgram != "" {
-		return
-	}
 	for i := range st.Sinks {
 		sink, b := st.Sinks[i].Name, st.Sinks[i].Balance
 		var lacks int64

@@ -10,8 +10,11 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/wab"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 func (s *site) endOutages() {
@@ -35,40 +38,6 @@ func (s *site) wantNothingOwed() {
 	s.t.Helper()
 	if owed := s.owed(); len(owed) > 0 {
 		s.t.Fatalf("the wait ended without %d deliveries, such as %q\n%s", len(owed), owed[0], s.Log)
-	}
-}
-
-// The cursors of 1.4.0 have no lineage, also after a rollback.
-func TestAMergeOfDirectoriesFromTheLastReleaseDeliversBoth(t *testing.T) {
-	testtier.Full(t)
-	t.Parallel()
-	release := launchtest.BuildRelease(t, "1f0a5c58", "cmd/weir")
-	for _, delivered := range []int{10, 100} { // within the first segment, and beyond the backlog
-		for _, order := range [][2]string{{"ahead", "behind"}, {"behind", "ahead"}} {
-			t.Run(fmt.Sprint(delivered, order), func(t *testing.T) {
-				s := newSite(t, map[string][]string{"default": nil})
-				current := s.Program
-				s.Program = release
-				s.start()
-				for range delivered / 10 {
-					s.push("socket", "good", 10, 3000)
-				}
-				s.run("drain wait")
-				s.stop()
-				s.must(os.Rename(s.path("data"), s.path("ahead")))
-				s.answer("default", http.StatusServiceUnavailable)
-				for _, s.Program = range []string{current, release} {
-					s.start()
-					s.push("socket", "good", 15, 100)
-					s.stop()
-				}
-				s.must(os.Rename(s.path("data"), s.path("behind")))
-				s.Program = current
-				s.startMerged(order[0], order[1])
-				s.run("drain wait --strict")
-				s.wantNothingOwed()
-			})
-		}
 	}
 }
 
@@ -129,4 +98,52 @@ func TestAMergeDuringAnOutageBlocksNoOrderKey(t *testing.T) {
 	s.endOutages()
 	s.run("drain wait --strict --timeout " + patience.String())
 	s.wantNothingOwed()
+}
+
+// removeLineage makes the cursor of a stopped weir like one that a release before 1.5.0 has saved.
+func (s *site) removeLineage() {
+	log, err := wab.Open(s.path("data"), wab.Options{SegmentBytes: wab.MinSegmentBytes})
+	s.must(err)
+	instance := log.Instance()
+	s.must(log.Close())
+	dir, err := vfs.OpenPrivate(s.path("data"))
+	s.must(err)
+	defer dir.Close()
+	file := cursorfile.New(dir, "shard_00/cursor", instance, 0)
+	defer file.Close()
+	cursor, err := file.Load()
+	s.must(err)
+	cursor.Lineage = lineage.Lineage{}
+	s.must(file.Save(cursor))
+}
+
+func TestAMergeOfDirectoriesWithoutALineageDeliversBoth(t *testing.T) {
+	testtier.Full(t)
+	t.Parallel()
+	for _, delivered := range []int{10, 100} { // within the first segment, and beyond the backlog
+		for _, order := range [][2]string{{"ahead", "behind"}, {"behind", "ahead"}} {
+			t.Run(fmt.Sprint(delivered, order), func(t *testing.T) {
+				s := newSite(t, map[string][]string{"default": nil})
+				s.start()
+				for range delivered / 10 {
+					s.push("socket", "good", 10, 3000)
+				}
+				s.run("drain wait")
+				s.stop()
+				s.removeLineage()
+				s.must(os.Rename(s.path("data"), s.path("ahead")))
+				s.answer("default", http.StatusServiceUnavailable)
+				for range 2 {
+					s.start()
+					s.push("socket", "good", 15, 100)
+					s.stop()
+				}
+				s.removeLineage()
+				s.must(os.Rename(s.path("data"), s.path("behind")))
+				s.startMerged(order[0], order[1])
+				s.run("drain wait --strict")
+				s.wantNothingOwed()
+			})
+		}
+	}
 }

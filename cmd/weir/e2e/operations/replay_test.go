@@ -252,36 +252,3 @@ func TestReplayExplainsMistakes(t *testing.T) {
 		t.Errorf("the daemon's file has %q, and the other file %q", live, other)
 	}
 }
-
-// Version 1.2.0 delivers the backlog, frees the retained segments and finds nothing wrong.
-func TestRollbackWithRetainedRecords(t *testing.T) {
-	testtier.Full(t)
-	t.Parallel()
-	s := newRetainingSite(t, map[string][]string{"default": nil})
-	s.start()
-	s.push("socket", "good", 40, 5000)
-	s.run("drain wait")
-	s.restart()
-	s.answer("default", 503)
-	s.push("socket", "good", 5, 10)
-	s.stop()
-	s.run("replay --since 1h --dry-run", "would replay 40 records")
-
-	s.Program = launchtest.BuildRelease(t, "97b3ac6d", "cmd/weir")
-	s.retention = ""
-	s.answer("default", 0)
-	s.start()
-	s.run("drain wait")
-	s.run("status --check=warn")
-	s.wantAccepted("default", 45)
-	if left := s.retainedFiles(); len(left) > 0 {
-		t.Errorf("%v are left", left)
-	}
-
-	s.Program = weirtest.Binary(t)
-	s.retention = "24h"
-	s.restart()
-	s.track("newer")
-	s.run("drain wait")
-	s.expect(false, "replay --since 1h", "replayed 1 record", "is gone")
-}

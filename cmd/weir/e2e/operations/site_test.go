@@ -117,7 +117,6 @@ func newSite(t *testing.T, sinks map[string][]string) *site {
 	s.endpoint = httptest.NewServer(s)
 	t.Cleanup(s.endpoint.Close)
 	s.Weir = launchtest.NewWeir(t, s.path("data"), "WEIR_CONFIG="+s.path("weir.toml"))
-	s.Program = cmp.Or(*weirtest.OlderProgram, s.Program)
 	weirtest.WriteFile(t, s.path("app.log"), "")
 	return s
 }
@@ -173,9 +172,7 @@ func (s *site) has(sink, record string) bool {
 func (s *site) write() {
 	text := fmt.Sprintf("%s\n[wab]\nshards = %d\nmax_bytes = %q\nsegment_bytes = \"64KiB\"\nmin_free_bytes = %d\n", s.top,
 		s.shards, s.maxBytes, s.minFree)
-	if *weirtest.OlderProgram == "" {
-		text += fmt.Sprintf("read_timeout = %q\n", cmp.Or(s.keyWait, "300ms"))
-	}
+	text += fmt.Sprintf("read_timeout = %q\n", cmp.Or(s.keyWait, "300ms"))
 	if s.retention != "" {
 		text += fmt.Sprintf("retention = %q\n", s.retention)
 	}
@@ -485,7 +482,7 @@ func (s *site) repair() ledger.Result {
 				s.t.Fatalf("%q went to sink %s, which never took its source", name, sink)
 			}
 		}
-		if len(s.ids[name]) > 1 && d.source == "file" && !s.mayReread && *weirtest.OlderProgram == "" {
+		if len(s.ids[name]) > 1 && d.source == "file" && !s.mayReread {
 			s.t.Fatalf("the line %q was stored %d times", name, len(s.ids[name]))
 		}
 		if d.givenUp && s.arrived.Copies(name) == 0 {

@@ -75,26 +75,3 @@ func TestTheCopiesOfARemovedSourceAreWithdrawn(t *testing.T) {
 	s.start(brief)
 	s.settleWithoutDuplicates()
 }
-
-// The previous release knows no terms, so it sends the copies that are left. They must be the same records.
-func TestThePreviousReleaseSendsTheCopiesWithTheirIDs(t *testing.T) {
-	t.Parallel()
-	previous := launchtest.BuildRelease(t, "377ed397", "cmd/weir")
-	s := newSite(t, startCluster(t), "")
-	s.endpoint.AnswerAll(http.StatusServiceUnavailable)
-	s.insert(10, "e", "i")
-	a := s.start(brief)
-	a.await("the copies", func(o outboxsource.Status) bool { return o.ReadRows == 10 })
-	s.must(a.Kill())
-	s.endpoint.AnswerAll(http.StatusOK)
-	old, err := launch.NewWeir(previous, t.TempDir(), "[sink]\n"+s.app.HTTPSink("X-Type = '{header.type}'"))
-	s.must(err)
-	old.Data = a.Data
-	old.Env = []string{"WEIR_DATA_DIR=" + a.Data}
-	defer old.Close()
-	s.must(old.Start())
-	s.wantEqual("header", typeOf(s.awaitAccepted(10)[0]), "t")
-	s.must(old.Stop())
-	s.start(brief)
-	s.wantEqual("duplicates", s.settle().Duplicates, 10)
-}

@@ -1,7 +1,6 @@
 package weirtest
 
 import (
-	"flag"
 	"strings"
 	"testing"
 
@@ -46,13 +45,8 @@ func SmallestBuild() string {
 	return strings.Join(tags, ",")
 }
 
-var OlderProgram = flag.String("older", "", "test this binary of an earlier release instead")
-
 // Binary returns the weir under test.
 func Binary(t testing.TB) string {
 	t.Helper()
-	if *OlderProgram != "" {
-		return *OlderProgram
-	}
 	return launchtest.Build(t, "cmd/weir")
 }
