@@ -89,7 +89,7 @@ type receiver struct {
 
 	share         int // the batches that it allows in flight, or 0 for any number
 	needsOrder    bool
-	isHub         bool // its last confirm said that it answers delivery questions, unlike an older hub or a broker
+	isHub         bool // its last confirm said that it answers delivery questions, unlike a broker
 	hasConfirmed  bool
 	inFlight      int // requests
 	bytesInFlight int

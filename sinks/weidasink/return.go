@@ -31,7 +31,7 @@ const (
 
 // These say why an edge is displaced.
 const (
-	homeCannotConfirm = "its home is a broker, or a hub older than 1.8.0, and so cannot confirm that it has delivered " +
+	homeCannotConfirm = "its home is a broker, and so cannot confirm that it has delivered " +
 		"this edge's records"
 	targetIsOnProbation = "its preferred hub has not been healthy for long enough"
 	targetIsNotReady    = "its preferred hub did not confirm that it has room, and has delivered this edge's " +

@@ -72,7 +72,7 @@ fn print(lines: usize, fate: &str) {
     complain(&format!("{lines} log lines {fate}"));
 }
 
-/// Pushes lines with numbers, or without them to an old daemon.
+/// Pushes lines with numbers, or without them to a daemon with plain wire v1.
 struct Sender {
     client: Client,
     writer: Writer,
