@@ -8,8 +8,6 @@ tests:
     input_series:
       - series: 'weir_condition{condition="disk_hangs"}'
         values: "2x9"
-      - series: 'weir_condition{condition="cannot_append"}'
-        values: "2x9"
     promql_expr_test:
       - expr: count by (alertname, severity) (ALERTS{alertstate="firing"})
         eval_time: 2m

@@ -32,9 +32,7 @@ groups:
           summary: "weir on {{ $labels.instance }} has restarted {{ $value }} times within an hour"
           description: "Producers get no acks during a restart. Check journalctl -u weir, and the memory limit."
       - alert: WeirRefusesPushes
-        expr: >-
-          max without (condition) (weir:condition{condition=~"disk_full|log_full|backlog_full|cannot_append"}) > 0
-          unless on (job, instance) weir:condition{condition="disk_hangs"} > 0
+        expr: max without (condition) (weir:condition{condition=~"disk_full|log_full|backlog_full|cannot_append"}) > 0
         for: 1m
         labels:
           severity: critical

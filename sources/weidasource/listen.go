@@ -22,7 +22,6 @@ import (
 // replyTimeout is how long a peer may leave its confirm unread.
 const replyTimeout = 5 * time.Second
 
-// Older clients recognize this refusal by the words "may not publish".
 var errNotAllowed = errors.New("this key may not publish: see its entry in the hub's source.weida.peers")
 
 // Listeners returns the TCP listeners. QUIC has no accept that could fail, because its links share one socket.

@@ -33,7 +33,6 @@ var errNoMemory = errors.New("the broker has too little memory for the message: 
 // errLength means that a message was damaged on its way, so a resend may succeed.
 var errLength = errors.New("the message does not have its declared length: send it again")
 
-// Older clients recognize this refusal by the words "may not publish".
 var errNotAllowed = errors.New("this key or user may not publish to the queue: add it to the queue's " +
 	"publish setting, or to its entry in trust.peers if that lists rights")
 

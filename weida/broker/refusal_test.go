@@ -75,7 +75,7 @@ func TestOnlyAPermanentRefusalHasAReason(t *testing.T) {
 		reason wire.Reason
 		text   string
 	}{
-		{"/private", weida.Meta{}, wire.ReasonNotAuthorized, "may not publish"}, // older clients need these words
+		{"/private", weida.Meta{}, wire.ReasonNotAuthorized, "may not publish"},
 		{"/q", shortID, wire.ReasonMalformed, "record id"},
 		{"/q", weida.Meta{}, 0, "full"},
 	} {

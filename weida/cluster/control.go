@@ -11,12 +11,8 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/weir-agent/weir/weida/cluster/internal/compaction"
 	"github.com/weir-agent/weir/weida/cluster/internal/engine"
 )
-
-// errLongLog is temporary: the log shrinks as messages are settled.
-var errLongLog = errors.New("cluster: the queue's log exceeds its new limit")
 
 // control creates, updates and deletes streams to match the resources. It acts only on the engine's
 // leader. Two nodes may briefly both act as leader, which is harmless because they make the same
@@ -35,7 +31,7 @@ func (n *Node) control(ctx context.Context) {
 				err := n.reconcile(ctx, q)
 				if err == nil {
 					observed[q.Stream] = q.Generation
-				} else if !errors.Is(err, errLongLog) {
+				} else {
 					n.opts.Log.Warn("a queue cannot be set up yet", "queue", q.Spec.Path, "error", err)
 					n.reportPending(ctx, q, err)
 				}
@@ -50,8 +46,7 @@ func (n *Node) control(ctx context.Context) {
 	}
 }
 
-// reconcile makes a queue's stream match its resource. errLongLog means that everything but the
-// size limit was applied.
+// reconcile makes a queue's stream match its resource.
 func (n *Node) reconcile(ctx context.Context, q Queue) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -75,11 +70,6 @@ func (n *Node) reconcile(ctx context.Context, q Queue) error {
 	}
 	now := stream.CachedInfo()
 	config := logConfig(q)
-	var long error
-	if needsOldLimit(now, q) {
-		config.MaxBytes = now.Config.MaxBytes
-		long = errLongLog
-	}
 	// The replicas change separately, because that fails while there are too few nodes.
 	if now.Config.MaxBytes != config.MaxBytes || now.Config.Placement != nil {
 		unscaled := config
@@ -93,10 +83,7 @@ func (n *Node) reconcile(ctx context.Context, q Queue) error {
 			return err
 		}
 	}
-	if err := n.scaleBucket(ctx, q.Spec.Replicas); err != nil {
-		return err
-	}
-	return long
+	return n.scaleBucket(ctx, q.Spec.Replicas)
 }
 
 // logConfig returns the configuration of a queue's stream. It has no size limit, because a full stream would
@@ -107,13 +94,6 @@ func logConfig(q Queue) jetstream.StreamConfig {
 		Discard: jetstream.DiscardNew, MaxBytes: -1, MaxMsgSize: engine.MaxPayload, AllowDirect: true,
 		Description: q.Spec.Path, Duplicates: time.Second,
 	}
-}
-
-// needsOldLimit reports whether a stream must keep the limit that release 1.2.0 gave it. During a rolling upgrade,
-// such a node would give an unlimited stream the limit for a lowered max_bytes at once, and so truncate the log.
-func needsOldLimit(now *jetstream.StreamInfo, q Queue) bool {
-	size := int64(now.State.Bytes) + compaction.SlackBytes
-	return size > compaction.Limit(q.Spec.MaxBytes) && size < now.Config.MaxBytes
 }
 
 // createLog creates a queue's stream on nodes that have space for it.

@@ -4,7 +4,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"io"
 	"strconv"
 
@@ -22,10 +21,6 @@ func (e *proxy) holdLease(r *route) {
 	}
 	meta := weida.Meta{Extensions: []weida.Extension{{Key: lease.Extension, Value: strconv.FormatUint(r.term, 10)}}}
 	granted, err := acquireLease(r, meta)
-	if errors.Is(err, weida.ErrUnsupported) {
-		e.setOpen(r, true)
-		return
-	}
 	if err == nil {
 		e.setOpen(r, true)
 		stop := context.AfterFunc(r.termCtx, granted.cancel)

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -147,8 +146,7 @@ func (p *Producer) attempt(ctx context.Context, meta weida.Meta, body []byte) (l
 // permanent reports whether a retry would fail in the same way.
 func permanent(err error) bool {
 	if refusal, ok := errors.AsType[*weida.ReplyError](err); ok && refusal.Code == weida.CodeRejected {
-		// An older broker gives no reason, so only its text tells a missing permission from a full queue.
-		return refusal.Reason != 0 || strings.Contains(refusal.Message, "may not publish")
+		return refusal.Reason != 0
 	}
 	final := []error{errNoConfirm, weida.ErrClosed, weida.ErrUnknownEndpoint, weida.ErrUnsupported, weida.ErrApplication}
 	return slices.ContainsFunc(final, func(target error) bool { return errors.Is(err, target) })

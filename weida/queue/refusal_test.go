@@ -33,7 +33,6 @@ func TestAPermanentRefusalIsNotRetried(t *testing.T) {
 	}{
 		"a reason":               {weida.ReplyError{Message: "denied", Reason: wire.ReasonNotAuthorized}, true},
 		"a reason of the future": {weida.ReplyError{Reason: 99}, true},
-		"an older broker's text": {weida.ReplyError{Message: "this key or user may not publish to the queue"}, true},
 		"a full queue":           {weida.ReplyError{Message: "the queue is full"}, false},
 	} {
 		t.Run(name, func(t *testing.T) {

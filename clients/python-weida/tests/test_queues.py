@@ -69,13 +69,12 @@ def test_rights_and_limits_give_clear_errors(processes):
         assert waiting.result() is weida.Level.STORED
 
 
-def test_a_permanent_refusal_is_known_by_its_reason_or_by_an_older_brokers_text():
+def test_a_permanent_refusal_is_known_by_its_reason():
     def is_retried(frame):
         return isinstance(_session._reply_error(_wire.decode(frame)[0]), _session.Rejected)
 
     assert not is_retried(bytes.fromhex("570206a20002184001"))  # REJECTED, NOT_AUTHORIZED, and no text
     assert not is_retried(_wire.encode(_wire.Error(2, "a reason of the future", 99)))
-    assert not is_retried(_wire.encode(_wire.Error(2, "this key or user may not publish to the queue")))
     assert is_retried(_wire.encode(_wire.Error(2, "the queue is full")))
     assert is_retried(bytes.fromhex("570206a20002184040"))  # key 64 is not an integer
 

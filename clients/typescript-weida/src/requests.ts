@@ -26,9 +26,9 @@ export function tooLarge(c: Connection): WeidaError {
   return new WeidaError("too_large", `${c.path}: a message has more than ${c.maxBytes} bytes: raise maxBytes`);
 }
 
-/** An older broker gives no reason, so only its text tells a missing right from a full queue. */
+/** Reports whether a retry would be refused too, unlike with a full queue. */
 export function isPermanent(refusal: Header): boolean {
-  return refusal.reason !== undefined || (refusal.message ?? "").includes("may not publish");
+  return refusal.reason !== undefined;
 }
 
 function parseReply(c: Connection, link: Link, bytes: Uint8Array | undefined): [Header, Uint8Array] {

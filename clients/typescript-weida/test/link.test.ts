@@ -67,9 +67,8 @@ test("a server that exceeds a limit or breaks a rule is dropped", () => {
   }
 });
 
-test("a permanent refusal is known by its reason, or by an older broker's text", () => {
+test("a permanent refusal is known by its reason", () => {
   assert.ok(isPermanent(parseHeader(Kind.error, fromHex("a20002184001")))); // NOT_AUTHORIZED, and no text
-  assert.ok(isPermanent({ code: 2n, message: "this key or user may not publish to the queue" }));
   assert.ok(!isPermanent({ code: 2n, message: "the queue is full" }));
   assert.ok(!isPermanent(parseHeader(Kind.error, fromHex("a20002184040")))); // key 64 is not an integer
 });

@@ -11,7 +11,7 @@
 package lease
 
 const (
-	// Capability is listed by a node that grants leases. One of an earlier release is used without a lease.
+	// Capability is listed by a node that grants leases.
 	Capability = 0x77656906
 	// Extension holds a name that tells the leases of one link apart.
 	Extension = 71

@@ -94,16 +94,11 @@ def describe(why: Closure) -> str:
     return explain(f"the connection was closed with {name}", why.reason)
 
 
-def _is_permanent(frame: _wire.Error) -> bool:
-    """An older broker gives no reason, so only its text tells a missing right from a full queue."""
-    return frame.reason is not None or "may not publish" in (frame.message or "")
-
-
 def _reply_error(frame: _wire.Error) -> WeidaError:
     if frame.code >= ErrorCode.FIRST_APPLICATION:
         return ReplyError(frame.code, frame.message or "")
     if frame.code in _REFUSALS:
-        kind = Rejected if frame.code == ErrorCode.REJECTED and not _is_permanent(frame) else RefusedError
+        kind = Rejected if frame.code == ErrorCode.REJECTED and frame.reason is None else RefusedError
         return kind(explain(_REFUSALS[ErrorCode(frame.code)], frame.message))
     what = "the peer sends no reply" if frame.code == ErrorCode.NO_REPLY else f"the peer failed (error {frame.code})"
     return UnknownOutcomeError(explain(what, frame.message))

@@ -92,15 +92,14 @@ type namedPush struct {
 	notices   io.Writer
 	keepGoing bool
 
-	prover    *prover
-	oldDaemon bool   // it stores no position
-	missing   uint64 // skipped records that weir lacks
-	gap       error  // reports them
+	prover  *prover
+	missing uint64 // skipped records that weir lacks
+	gap     error  // reports them
 }
 
 // position returns the position of the input's current record.
 func (n *namedPush) position() string {
-	if n.name == "" || n.oldDaemon {
+	if n.name == "" {
 		return ""
 	}
 	n.prover.add(n.in)
@@ -118,13 +117,6 @@ func (n *namedPush) resume(ctx context.Context) (skipped uint64, err error) {
 	first := sha256.Sum256(n.in.record())
 	name := fmt.Sprintf("%s %x", n.name, first[:16])
 	at, err := n.producer.ResumePosition(ctx, name)
-	if errors.Is(err, errors.ErrUnsupported) {
-		if n.keepGoing {
-			return 0, errors.New("--keep-going: this daemon cannot remember a refused record: upgrade it")
-		}
-		n.oldDaemon = true
-		at.Last, err = n.producer.Resume(ctx, name, 0)
-	}
 	if err != nil {
 		return 0, err
 	}
@@ -200,17 +192,10 @@ func (n *namedPush) takeOver(ctx context.Context, count uint64) (skipped uint64,
 	n.in.release()
 	fmt.Fprintf(n.notices, "warning: weir 1.1.0 stored %d records under %q, but no hash, so only the first is "+
 		"compared. If this is another input, push it under another name\n", count, n.name)
-	if n.oldDaemon {
-		return count, nil
-	}
 	return count, n.producer.SetPosition(ctx, n.prover.encode())
 }
 
 func (n *namedPush) startOver() error {
-	if n.oldDaemon { // its count would be the sum of two inputs
-		return fmt.Errorf("--name: weir has more records under %q than this input: use another name, or "+
-			"upgrade the daemon", n.name)
-	}
 	if err := n.rewind(); err != nil {
 		return err
 	}

@@ -25,12 +25,6 @@ func (j *judge) stalls() {
 			j.add(j.describeStall(s))
 		}
 	}
-	// The alert rules of earlier releases know only this name. They relied on the scrape hanging too.
-	if j.has("disk_hangs") && !j.has("cannot_append") {
-		j.add(admin.Condition{
-			Name: "cannot_append", Level: admin.Bad, Fact: "Pushes get no ack.", Remedy: "They wait for the disk",
-		})
-	}
 }
 
 func (j *judge) describeStall(s stages.Stall) admin.Condition {

@@ -42,7 +42,7 @@ func TestTheEndpointIsBlamedOnlyForItsOwnTime(t *testing.T) {
 				s.stall(stages.Disk, "sync", age, 0)
 				s.stall(stages.Disk, "write", time.Minute, 0)
 			},
-			"disk_hangs cannot_append", "no sync has returned",
+			"disk_hangs", "no sync has returned",
 		},
 		"a file sink on that disk times out": {
 			func(s *scene) {
@@ -50,7 +50,7 @@ func TestTheEndpointIsBlamedOnlyForItsOwnTime(t *testing.T) {
 				s.known.FirstFailure = s.facts.Now.Add(time.Minute - age)
 				s.sink.Shards[0].Drain.Hung = 1
 			},
-			"disk_hangs cannot_append", "no write has returned",
+			"disk_hangs", "no write has returned",
 		},
 		"the disk has just returned": {func(s *scene) { s.stall(stages.Disk, "sync", age, time.Second) }, "", ""},
 		"its backlog takes a while": {
