@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,26 @@ import (
 // number is the version of the daemons, the Debian package and all clients. deploy/build.sh reads
 // it from here, and TestEverythingHasOneVersion lists the files that repeat it.
 const number = "1.9.0"
+
+// lastRelease is the oldest version of a daemon that the commands work with.
+const lastRelease = "1.8.0"
+
+// CheckDaemon refuses a daemon that is older than the last release. It could misunderstand a request, and for example
+// delete more than it was asked to. A packager's own version passes if it is that of this program.
+func CheckDaemon(version string) error {
+	if version == "" || version == Build().Version || slices.Compare(numbersOf(version), numbersOf(lastRelease)) >= 0 {
+		return nil
+	}
+	return fmt.Errorf("the running daemon has version %s, and this command needs %s or later: restart the daemon, "+
+		"so that it runs the new binary", version, lastRelease)
+}
+
+// numbersOf returns the major and minor number of a version, which are 0 if it has none.
+func numbersOf(version string) []int {
+	var major, minor int
+	_, _ = fmt.Sscanf(strings.TrimPrefix(version, "v"), "%d.%d", &major, &minor)
+	return []int{major, minor}
+}
 
 // BuildInfo describes the running binary.
 type BuildInfo struct {

@@ -117,3 +117,18 @@ func TestLaterPackagesSortLater(t *testing.T) {
 		last = next
 	}
 }
+
+func TestOnlyADaemonFromTheLastReleaseOnIsAccepted(t *testing.T) {
+	releases := regexp.MustCompile(`(?m)^\| ([\d.]+) \|`).FindSubmatch(read(t, "docs/reference/compatibility.md"))
+	if last := string(releases[1]); last != lastRelease {
+		t.Errorf("the last release is %s, but lastRelease is %s", last, lastRelease)
+	}
+	for version, isAccepted := range map[string]bool{
+		"v" + number: true, "v" + lastRelease: true, lastRelease + "-1~bpo": true, "v1.100.0": true, "v2.0.0": true,
+		"v1.7.0": false, "v1.7.12+local": false, "v0.0.0-20261130000000-d0e41e2aaaaa": false, "(devel)": false,
+	} {
+		if err := CheckDaemon(version); (err == nil) != isAccepted {
+			t.Errorf("%s: %v", version, err)
+		}
+	}
+}
