@@ -335,7 +335,6 @@ func TestWarnings(t *testing.T) {
 		{Options{Preset: PresetSplunk}, "set indexer_ack"},
 		{Options{Preset: PresetDatadog}, "answers before it indexes"},
 		{Options{Preset: PresetElasticsearch}, "no index is named"},
-		{Options{Preset: PresetLoki, Labels: map[string]string{"pod": "{{.JSON.pod}}"}}, "write a field as {.name}"},
 		{Options{URL: lokiPath}, `preset = "loki"`},
 		{Options{URL: "/write?db=a"}, `preset = "influxdb"`},
 		{Options{URL: "/a/_bulk", Format: FormatNDJSON}, `preset = "elasticsearch"`},
@@ -346,6 +345,15 @@ func TestWarnings(t *testing.T) {
 		got := strings.Join(tc.o.Warnings(), "\n")
 		if !strings.Contains(got, tc.want) || (got == "") != (tc.want == "") {
 			t.Errorf("%s %s: %q, want %q", tc.o.Preset, tc.o.URL, got, tc.want)
+		}
+	}
+}
+
+func TestALabelWithAnInvalidFieldIsRefused(t *testing.T) {
+	for _, preset := range []string{PresetLoki, PresetSplunk, PresetDatadog} {
+		o := Options{URL: "http://127.0.0.1:1", Preset: preset, Labels: map[string]string{"source": "{{.JSON.pod}}"}}
+		if err := o.Check(); err == nil || !strings.Contains(err.Error(), "write a field as {.name}") {
+			t.Errorf("%s: %v", preset, err)
 		}
 	}
 }

@@ -1,13 +1,5 @@
 package httpsink
 
-import (
-	"fmt"
-	"maps"
-	"slices"
-
-	"github.com/weir-agent/weir/internal/format/field"
-)
-
 // Warnings returns the ways in which the endpoint may report success for a record that it does not
 // keep, as far as the options show.
 func (o Options) Warnings() []string {
@@ -19,11 +11,6 @@ func (o Options) Warnings() []string {
 	if s.signingSecret().Set() && s.scheme().SignsID() && !s.oneByOne() {
 		all = append(all, "webhook-id names a whole batch, and a retry may group the records differently: "+
 			`deduplicate each record, or set format = "raw" (docs/sinks/http.md)`)
-	}
-	for _, name := range slices.Sorted(maps.Keys(s.Labels)) {
-		if _, err := field.Parse(s.Labels[name]); err != nil {
-			all = append(all, fmt.Sprintf("the label %s is sent as it is written, because %v", name, err))
-		}
 	}
 	return all
 }

@@ -28,9 +28,7 @@ func (s *Settings) labelsOver(f *setting.Faults, defaults, places map[string]str
 	maps.Copy(defaults, s.Labels)
 	for name, text := range defaults {
 		value, err := field.Parse(text)
-		if err != nil { // earlier releases took any text; see Warnings
-			value = field.Literal(text)
-		}
+		f.If(err != nil, "labels", "%s: %v", name, err)
 		if text != "" {
 			all = append(all, label{name: name, value: value})
 		}
