@@ -13,7 +13,7 @@ import pytest
 from test_live import Daemon, until
 
 from weir import Client, Durability, codec
-from weir.exchange import Request
+from weir._exchange import Request
 from weir.log import Handler, JSONFormatter
 
 

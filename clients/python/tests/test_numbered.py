@@ -12,7 +12,7 @@ from test_producer import Tally, interrupted
 
 from weir import Producer, State, TransientError, _writer, codec
 from weir.codec import MessageType
-from weir.exchange import ReplyBuffer
+from weir._exchange import ReplyBuffer
 
 VECTORS = pathlib.Path(__file__).resolve().parents[3] / "conformance" / "vectors" / "numbered.json"
 
@@ -80,11 +80,11 @@ def test_an_interrupt_at_any_instruction_stores_nothing_twice(monkeypatch):
 
         __del__ = close
 
-    monkeypatch.setattr("weir.session.connect", Instant)
+    monkeypatch.setattr("weir._session.connect", Instant)
     for at in itertools.count():
         stored.clear()
         producer, tally = Producer("unused", in_flight=3, linger=3600, min_backoff=0), Tally()
-        hit = interrupted(lambda p=producer, t=tally: t.send(p, 4), at, ("pipeline.py",))
+        hit = interrupted(lambda p=producer, t=tally: t.send(p, 4), at, ("_pipeline.py",))
         tally.send(producer, 4, first=4)
         producer.close()
         values = list(stored.values())

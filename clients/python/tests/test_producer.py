@@ -41,9 +41,9 @@ from weir import (
     WeirError,
 )
 from weir.codec import HEADER_BYTES
-from weir.exchange import push_frame
-from weir.pipeline import Backoff, Pipeline
-from weir.session import Session
+from weir._exchange import push_frame
+from weir._pipeline import Backoff, Pipeline
+from weir._session import Session
 
 Make = Callable[..., Any]
 ACKED, REFUSED, UNKNOWN = State.ACKED, State.REFUSED, State.UNKNOWN
@@ -593,7 +593,7 @@ class Instant:
 
 
 def test_an_interrupt_at_any_instruction_shifts_no_reply(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weir.session.connect", Instant)
+    monkeypatch.setattr("weir._session.connect", Instant)
     for at in itertools.count():
         producer, tally = Producer("unused", in_flight=3, linger=3600, min_backoff=0), Tally()
         accepted: List[int] = []
@@ -608,7 +608,7 @@ def test_an_interrupt_at_any_instruction_shifts_no_reply(monkeypatch: pytest.Mon
             send(4, 5, 6, 7)
             producer.close(0)
 
-        hit = interrupted(lambda: send(0, 1, 2, 3), at, ("producer.py", "session.py", "pipeline.py"))
+        hit = interrupted(lambda: send(0, 1, 2, 3), at, ("producer.py", "_session.py", "_pipeline.py"))
         # On another thread, which a leaked lock would stop.
         thread = threading.Thread(target=finish, daemon=True)
         thread.start()
@@ -625,7 +625,7 @@ def test_an_interrupt_at_any_instruction_shifts_no_reply(monkeypatch: pytest.Mon
 
 
 def test_an_interrupted_callback_drops_the_async_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("weir.session.connect", Instant)
+    monkeypatch.setattr("weir._session.connect", Instant)
     loop, tally = asyncio.new_event_loop(), Tally()
     producer = AsyncProducer("unused", min_backoff=0)
 

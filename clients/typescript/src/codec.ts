@@ -65,7 +65,8 @@ export type RequestType =
   | typeof MessageType.Push
   | typeof MessageType.HealthCheck
   | typeof MessageType.PushTracked
-  | typeof MessageType.PushBatch;
+  | typeof MessageType.PushBatch
+  | typeof MessageType.PushNumbered;
 
 /** Why a daemon refused a frame. 0x0A is never assigned. */
 export const Reason = {
@@ -99,12 +100,13 @@ export function hexByte(byte: number): string {
   return "0x" + byte.toString(16).toUpperCase().padStart(2, "0");
 }
 
-/** The reply type for each request other than PushNumbered, whose reply is Progress. */
+/** The reply type for each request. */
 export const REPLY_TO: Record<RequestType, MessageType> = {
   [MessageType.Push]: MessageType.Ack,
   [MessageType.HealthCheck]: MessageType.HealthCheckResponse,
   [MessageType.PushTracked]: MessageType.AckTracked,
   [MessageType.PushBatch]: MessageType.AckBatch,
+  [MessageType.PushNumbered]: MessageType.Progress,
 };
 
 /** Returns the maximum payload size for a reply of this type. */
@@ -217,17 +219,8 @@ export function isDurability(byte: number): byte is Durability {
  * limit.
  */
 export function decodeReplyHeader(bytes: Uint8Array, sent: RequestType): Header {
-  return decodeHeaderOf(bytes, REPLY_TO[sent]);
-}
-
-/** Like decodeReplyHeader, for the reply to PushNumbered. */
-export function decodeProgressHeader(bytes: Uint8Array): Header {
-  return decodeHeaderOf(bytes, MessageType.Progress);
-}
-
-function decodeHeaderOf(bytes: Uint8Array, reply: MessageType): Header {
   const header = decodeHeader(bytes);
-  if (header.type !== MessageType.Nack && header.type !== reply) throw new DecodeError("UnexpectedReply");
+  if (header.type !== MessageType.Nack && header.type !== REPLY_TO[sent]) throw new DecodeError("UnexpectedReply");
   if (header.payloadBytes > maxReplyBytes(header.type)) throw new DecodeError("PayloadTooLarge");
   return header;
 }

@@ -12,12 +12,10 @@ import {
   type WeirError,
 } from "./errors.js";
 
-type Sent = RequestType | typeof MessageType.PushNumbered;
-
 /** A request frame and the parser for its reply. */
 export interface Request<T> {
   readonly frame: Buffer;
-  readonly sent: Sent;
+  readonly sent: RequestType;
   readonly parse: (payload: Uint8Array) => T;
 }
 
@@ -160,7 +158,7 @@ export class ReplyBuffer {
    * Throws a RefusedError, TransientError or UnknownReasonError for a Nack, and a ProtocolError for
    * an invalid reply. Any error except TransientError leaves the connection unusable.
    */
-  next(sent: Sent): Uint8Array | undefined {
+  next(sent: RequestType): Uint8Array | undefined {
     if (sent === MessageType.Push && isAck(this.#bytes, this.#at)) {
       this.#at += ACK.length;
       return this.#bytes.subarray(0, 0);
@@ -168,12 +166,10 @@ export class ReplyBuffer {
     return decoded(() => this.#next(sent));
   }
 
-  #next(sent: Sent): Uint8Array | undefined {
+  #next(sent: RequestType): Uint8Array | undefined {
     if (this.length < codec.HEADER_BYTES) return undefined;
     const body = this.#at + codec.HEADER_BYTES;
-    const head = this.#bytes.subarray(this.#at, body);
-    const header =
-      sent === MessageType.PushNumbered ? codec.decodeProgressHeader(head) : codec.decodeReplyHeader(head, sent);
+    const header = codec.decodeReplyHeader(this.#bytes.subarray(this.#at, body), sent);
     const end = body + header.payloadBytes + codec.TRAILER_BYTES;
     if (end > this.#bytes.length) return undefined;
     const payload = codec.decodePayload(this.#bytes.subarray(body, end));

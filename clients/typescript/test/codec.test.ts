@@ -47,18 +47,14 @@ test("caps", () => {
 });
 
 test("a reply must match its request and respect its type's size limit", () => {
-  const replies = { ...codec.REPLY_TO, [MessageType.PushNumbered]: MessageType.Progress };
-  for (const [key, answer] of Object.entries(replies)) {
-    const sent = Number(key);
+  for (const [key, answer] of Object.entries(codec.REPLY_TO)) {
+    const sent = Number(key) as RequestType;
     for (const reply of Object.values(MessageType)) {
       const fits = reply === MessageType.Nack || reply === answer;
       const most = codec.maxReplyBytes(reply);
       for (const length of [most, most + 1, 1 << 24]) {
         const head = frame(reply, new Uint8Array(length)).subarray(0, codec.HEADER_BYTES);
-        const decode = () =>
-          sent === MessageType.PushNumbered
-            ? codec.decodeProgressHeader(head)
-            : codec.decodeReplyHeader(head, sent as RequestType);
+        const decode = () => codec.decodeReplyHeader(head, sent);
         if (!fits) assert.throws(decode, { verdict: "UnexpectedReply" });
         else if (length > most) assert.throws(decode, { verdict: "PayloadTooLarge" });
         else assert.equal(decode().payloadBytes, length);

@@ -27,6 +27,7 @@ func checkTypeScript(t *testing.T, client string) {
 		Exports map[string]struct{ Types string }
 	}
 	must(t, json.Unmarshal([]byte(read(t, filepath.Join(dir, "package.json"))), &manifest))
+	delete(manifest.Exports, "./codec") // it serves the conformance tests, and is not promised
 	facts := Facts{}
 	for entry, files := range manifest.Exports {
 		for name, declarations := range exportsOf(t, filepath.Join(dir, files.Types)) {

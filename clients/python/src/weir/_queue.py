@@ -13,7 +13,7 @@ from ._writer import OLDEST, RESENT, Writer, complain, decode, encode
 from .client import Client
 from .codec import Durability, MessageType
 from .errors import State, TransientError, UnknownOutcomeError, WeirError
-from .exchange import Request
+from ._exchange import Request
 
 BATCH_RECORDS = 512
 BATCH_BYTES = 1 << 20

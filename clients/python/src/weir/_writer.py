@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from . import codec
 from .codec import Durability, MessageType, Reason
 from .errors import ConnectError, FencedError, ProtocolError, RefusedError, Standing, WeirError
-from .exchange import Payload, Request, _bytes_of
+from ._exchange import Payload, Request, _bytes_of
 
 OLDEST, RESENT, CLAIM, POSITION = 1, 2, 4, 16
 STORED, MAYBE_TWICE, FENCED = 0, 1, 2

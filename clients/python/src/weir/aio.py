@@ -13,7 +13,7 @@ import time
 from types import TracebackType
 from typing import Callable, List, Optional, Sequence, Type
 
-from . import _exit, _poll, codec, exchange, tls
+from . import _exit, _poll, codec, _exchange, tls
 from ._failures import Failures
 from ._pushes import RECONNECT_SECONDS, Push, seconds_of
 from ._timeouts import Timeouts, finish
@@ -33,11 +33,11 @@ from .errors import (
     UnknownReasonError,
     WeirError,
 )
-from .exchange import DEFAULT_TIMEOUT_SECONDS, Payload, ReplyBuffer, Request, T, connect
-from .link import READ_BYTES
-from .pipeline import Backoff, Pipeline, Report
+from ._exchange import DEFAULT_TIMEOUT_SECONDS, Payload, ReplyBuffer, Request, T, connect
+from ._link import READ_BYTES
+from ._pipeline import Backoff, Pipeline, Report
 from .producer import DEFAULT_IN_FLIGHT, DEFAULT_IN_FLIGHT_BYTES, MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS, _is_normal
-from .session import Session
+from ._session import Session
 
 
 async def _connect(path: str, ssl_context: ssl.SSLContext | None) -> socket.socket:
@@ -123,7 +123,7 @@ class AsyncClient:
         timeout: float = DEFAULT_TIMEOUT_SECONDS,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
-        self._path = exchange.socket_path(path)
+        self._path = _exchange.socket_path(path)
         self._ssl_context = ssl_context
         self._timeout = timeout
         self._lock: Optional[asyncio.Lock] = None  # created lazily, in the running loop
@@ -133,21 +133,21 @@ class AsyncClient:
 
     async def push(self, payload: Payload, durability: Durability = Durability.DURABLE) -> None:
         """See Client.push."""
-        await self._call(exchange.push(payload, durability))
+        await self._call(_exchange.push(payload, durability))
 
     async def push_tracked(self, payload: Payload, durability: Durability = Durability.DURABLE) -> Coordinate:
         """See Client.push_tracked."""
-        return await self._call(exchange.push_tracked(payload, durability))
+        return await self._call(_exchange.push_tracked(payload, durability))
 
     async def push_batch(
         self, payloads: Sequence[Payload], durability: Durability = Durability.DURABLE
     ) -> List[bool]:
         """See Client.push_batch."""
-        return await self._call(exchange.push_batch(payloads, durability))
+        return await self._call(_exchange.push_batch(payloads, durability))
 
     async def health(self) -> None:
         """See Client.health."""
-        await self._call(exchange.health())
+        await self._call(_exchange.health())
 
     async def close(self) -> None:
         """Wait for any call in progress, then close. Later calls raise ClosedError."""
@@ -189,7 +189,7 @@ class AsyncClient:
                         self._link = _Link(await _connect(self._path, self._ssl_context))
                     except ConnectError as error:
                         expired = error
-                        await asyncio.sleep(exchange._retry_pause(error, deadline))
+                        await asyncio.sleep(_exchange._retry_pause(error, deadline))
                 expired = TimedOutError("timed out waiting for a reply")
                 link, self._link = self._link, None  # it returns only after its reply
                 try:
@@ -234,7 +234,7 @@ class AsyncProducer:
         jitter: Callable[[], float] = random.random,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
-        self._path = exchange.socket_path(path)
+        self._path = _exchange.socket_path(path)
         self._ssl_context = ssl_context
         self._in_flight = in_flight
         self._in_flight_bytes = in_flight_bytes
@@ -284,7 +284,7 @@ class AsyncProducer:
     ) -> None:
         """See Producer.push. Canceling the call withdraws the record, unless it has been sent."""
         seconds = seconds_of(timeout, self._timeout)
-        frame = exchange.push_frame(payload, durability)
+        frame = _exchange.push_frame(payload, durability)
         self._check()
         loop = asyncio.get_running_loop()
         ended: asyncio.Future[None] = loop.create_future()
@@ -319,7 +319,7 @@ class AsyncProducer:
         report is called once with the outcome, unless send raises or is canceled.
         """
         position = self._pipeline._writer.position_of(position)
-        record = exchange.record_of(payload)  # framed only once it fits, so that waiting costs no copy
+        record = _exchange.record_of(payload)  # framed only once it fits, so that waiting costs no copy
         size = codec.HEADER_BYTES + len(record) + codec.TRAILER_BYTES
         self._check()
         if self._lock is None:
@@ -330,7 +330,7 @@ class AsyncProducer:
                 while not self._pipeline.has_capacity(size):
                     await self._change()
                     self._check()
-        frame = codec.encode_frame(codec.MessageType.PUSH, exchange._tier(durability), record)
+        frame = codec.encode_frame(codec.MessageType.PUSH, _exchange._tier(durability), record)
         if not self._pipeline:
             _exit.register(self._at_exit)
         self._pipeline.add(frame, self._failures.or_count(report), position)

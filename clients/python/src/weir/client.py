@@ -9,11 +9,11 @@ import time
 from types import TracebackType
 from typing import Any, List, Optional, Sequence, Type
 
-from . import exchange
+from . import _exchange
 from .codec import Coordinate, Durability
 from .errors import ClosedError, ConnectError, TransientError
-from .exchange import DEFAULT_TIMEOUT_SECONDS, Payload, Request, T
-from .link import Link
+from ._exchange import DEFAULT_TIMEOUT_SECONDS, Payload, Request, T
+from ._link import Link
 
 
 class _Slot:
@@ -51,7 +51,7 @@ class Client:
         timeout: float = DEFAULT_TIMEOUT_SECONDS,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
-        self._path = exchange.socket_path(path)
+        self._path = _exchange.socket_path(path)
         self._ssl_context = ssl_context
         self._timeout = timeout
         self._slot = _Slot()
@@ -63,14 +63,14 @@ class Client:
 
         Raises RefusedError, TransientError or UnknownOutcomeError.
         """
-        self._call(exchange.push(payload, durability))
+        self._call(_exchange.push(payload, durability))
 
     def push_tracked(self, payload: Payload, durability: Durability = Durability.DURABLE) -> Coordinate:
         """Push a record and return its coordinate.
 
         Raises RefusedError with UNKNOWN_MESSAGE if the daemon does not support tracked pushes.
         """
-        return self._call(exchange.push_tracked(payload, durability))
+        return self._call(_exchange.push_tracked(payload, durability))
 
     def push_batch(self, payloads: Sequence[Payload], durability: Durability = Durability.DURABLE) -> List[bool]:
         """Send 1 to 2048 records in one frame of at most 16 MiB.
@@ -79,11 +79,11 @@ class Client:
         record i was acked. If it is False, the record is UNKNOWN and should be resent. An exception
         applies to all records.
         """
-        return self._call(exchange.push_batch(payloads, durability))
+        return self._call(_exchange.push_batch(payloads, durability))
 
     def health(self) -> None:
         """Raise unless the daemon responds."""
-        self._call(exchange.health())
+        self._call(_exchange.health())
 
     def close(self) -> None:
         """Wait for any call in progress, then close. Later calls raise ClosedError."""
@@ -153,7 +153,7 @@ class Client:
             try:
                 return Link(self._path, self._ssl_context)
             except ConnectError as error:
-                time.sleep(exchange._retry_pause(error, deadline if self._patient else 0))
+                time.sleep(_exchange._retry_pause(error, deadline if self._patient else 0))
         raise ClosedError("the client is closed")
 
     def _reachable(self) -> bool:

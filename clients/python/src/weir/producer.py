@@ -13,16 +13,16 @@ import time
 from types import TracebackType
 from typing import Any, Callable, Optional, Type
 
-from . import _exit, _poll, exchange
+from . import _exit, _poll, _exchange
 from ._failures import Failures
 from ._pushes import RECONNECT_SECONDS, Push, seconds_of
 from ._writer import POSITION, ask_again_after, complain
 from .client import Client
 from .codec import Durability
 from .errors import ClosedError, ConnectError, NotAckedError, Standing, UnknownOutcomeError, WeirError
-from .exchange import DEFAULT_TIMEOUT_SECONDS, Payload
-from .pipeline import Backoff, Pipeline, Report
-from .session import Session
+from ._exchange import DEFAULT_TIMEOUT_SECONDS, Payload
+from ._pipeline import Backoff, Pipeline, Report
+from ._session import Session
 
 DEFAULT_IN_FLIGHT = 256
 DEFAULT_IN_FLIGHT_BYTES = 8 << 20
@@ -75,7 +75,7 @@ class Producer:
         jitter: Callable[[], float] = random.random,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
-        self._path = exchange.socket_path(path)
+        self._path = _exchange.socket_path(path)
         self._ssl_context = ssl_context
         self._in_flight = in_flight
         self._in_flight_bytes = in_flight_bytes
@@ -149,7 +149,7 @@ class Producer:
         and ClosedError, and True for UnknownOutcomeError.
         """
         seconds = seconds_of(timeout, self._timeout)
-        frame = exchange.push_frame(payload, durability)
+        frame = _exchange.push_frame(payload, durability)
         self._check_process()
         if self._lock._is_owned():  # this thread would wait for itself
             raise RuntimeError("weir: a callback or a signal handler must not call its producer's push")
@@ -183,7 +183,7 @@ class Producer:
 
         position, of at most 255 bytes, is stored in the same write. It requires resume_position.
         """
-        frame = exchange.push_frame(payload, durability)
+        frame = _exchange.push_frame(payload, durability)
         self._check_process()  # a forked child has its own failures
         report = self._failures.or_count(report)
         self._locked(self._send, _until(timeout), frame, report, self._pipeline._writer.position_of(position))
@@ -406,7 +406,7 @@ class Producer:
             time.sleep(min(wait, pause))
             return False
         try:
-            sock = None if self._ssl_context is None else exchange.connect(self._path, self._ssl_context)
+            sock = None if self._ssl_context is None else _exchange.connect(self._path, self._ssl_context)
             self._session = Session(self._path, self._pipeline, self._timeout, sock)
         except ConnectError as error:
             self._pipeline._unreachable(error)

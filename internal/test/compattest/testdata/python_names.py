@@ -99,6 +99,7 @@ def exported(module: ModuleType) -> list[str]:
 def facts() -> Iterator[str]:
     package = importlib.import_module(sys.argv[2])
     names = [m.name for m in pkgutil.walk_packages(package.__path__, f"{sys.argv[2]}.") if "._" not in m.name]
+    names = [name for name in names if name != "weir.codec"]  # it serves the conformance tests, and is not promised
     seen: dict[int, str] = {}  # the first name of each class and function
     for module in [package, *map(importlib.import_module, names)]:
         for key in exported(module):

@@ -26,7 +26,7 @@ from .errors import (
     UnknownReasonError,
     WeirError,
 )
-from .exchange import DEFAULT_TIMEOUT_SECONDS, ReplyBuffer
+from ._exchange import DEFAULT_TIMEOUT_SECONDS, ReplyBuffer
 
 Report = Callable[[Outcome], None]
 

@@ -9,9 +9,9 @@ from typing import Callable, Optional
 
 from . import _poll
 from .errors import TimedOutError, UnknownOutcomeError, WeirError
-from .exchange import connect
-from .link import READ_BYTES, SEND_FLAGS
-from .pipeline import Pipeline
+from ._exchange import connect
+from ._link import READ_BYTES, SEND_FLAGS
+from ._pipeline import Pipeline
 
 
 class Session:

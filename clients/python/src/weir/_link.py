@@ -9,7 +9,7 @@ import time
 
 from . import _poll
 from .errors import ProtocolError, RefusedError, TimedOutError, UnknownOutcomeError, UnknownReasonError
-from .exchange import ReplyBuffer, Request, T, connect
+from ._exchange import ReplyBuffer, Request, T, connect
 
 READ_BYTES = 64 << 10  # per read
 # Suppress SIGPIPE, even in programs that restore its default handler.
