@@ -57,9 +57,6 @@ func (e *Engine) SegmentStates(shard, limit int) []wab.SegmentState {
 	return e.wal.Shards()[shard].SegmentStates(limit)
 }
 
-// HasRecords reports whether any record waits in the WAL.
-func (e *Engine) HasRecords() bool { return account.LogHasRecords(e.wal) }
-
 // CountRecords reads the WAL, and counts the waiting records whose source matches.
 func (e *Engine) CountRecords(match func(record.Source) bool) (uint64, error) {
 	return account.CountInLog(e.data, e.wal, match)

@@ -2,6 +2,7 @@ package spool_test
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -137,7 +138,7 @@ func waitInVain(t *testing.T, q *spool.Queue, limit time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
-	if q.Wait(ctx) == nil {
+	if err := q.Wait(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatal("no record waits")
 	}
 }

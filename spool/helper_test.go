@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -124,6 +125,16 @@ func wait(t *testing.T, q *spool.Queue) {
 	ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
 	defer cancel()
 	must(t, q.Wait(ctx))
+}
+
+// waitForFailure is like wait for a queue that has dead letters or a loss.
+func waitForFailure(t *testing.T, q *spool.Queue, want string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
+	defer cancel()
+	if err := q.Wait(ctx); !errors.Is(err, spool.ErrUndelivered) || !strings.Contains(err.Error(), want) {
+		t.Fatalf("Wait returned %v, want ErrUndelivered with %q", err, want)
+	}
 }
 
 func wantStats(t *testing.T, q *spool.Queue, want spool.Stats) {

@@ -71,7 +71,7 @@ func TestALossIsLoggedAndCountedAfterRestarts(t *testing.T) {
 				var first spool.Stats
 				for start := range 3 {
 					q, out := open(t, dir, to, spool.Options{})
-					wait(t, q)
+					waitForFailure(t, q, "has lost")
 					must(t, q.Close())
 					out.Want(t, "level=ERROR", "records are lost")
 					if start == 0 {
@@ -134,7 +134,7 @@ func TestALossInTheQueueIsCountedOnceAndFreesItsKey(t *testing.T) {
 				}
 				must(t, q.Close())
 				q, _ = open(t, dir, to, options)
-				wait(t, q)
+				waitForFailure(t, q, "has lost")
 				if st := q.Stats(); st.Lost != running.Lost || st.Delivered != running.Delivered {
 					t.Errorf("a restart changes %+v to %+v", running, st)
 				}

@@ -38,6 +38,8 @@ var (
 	ErrFull = errors.New("spool: the queue is full")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("spool: the queue is closed")
+	// ErrUndelivered is wrapped by the error of Wait if no record waits any more, but some are dead letters or lost.
+	ErrUndelivered = errors.New("spool: not every record was delivered")
 	// ErrLocked is wrapped by the error of Open while another queue or a daemon has the directory open. Open works
 	// once that has closed it, or its process has ended.
 	ErrLocked = vfs.ErrLocked

@@ -265,7 +265,7 @@ func TestDeadLettersCanBeListedRequeuedAndDropped(t *testing.T) {
 		}}
 		q, out := open(t, dir, to, spool.Options{})
 		push(t, q, "a", "b", "c")
-		wait(t, q)
+		waitForFailure(t, q, "3 dead letters")
 		out.Want(t, "dead-lettered", "not a")
 		must(t, q.Close())
 
@@ -288,7 +288,7 @@ func TestDeadLettersCanBeListedRequeuedAndDropped(t *testing.T) {
 				must(t, q.Drop(t.Context(), letter.ID, letter.ID))
 			}
 		}
-		wait(t, q)
+		waitForFailure(t, q, "1 dead letter")
 		repaired.wantOnce(t, []string{"a"})
 		must(t, q.Close())
 		q, _ = open(t, dir, repaired, spool.Options{})

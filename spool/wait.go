@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/units"
@@ -17,9 +18,9 @@ const shortestPoll, longestPoll = time.Millisecond, 50 * time.Millisecond
 // because the caller had no time to spare.
 const diskGrace = 5 * time.Second
 
-// Wait returns nil once no record is waiting, and that is saved, so that even an exit without Close repeats no call.
-// Dead letters and lost records do not wait, so check Stats for them. If ctx ends first, the error wraps that of ctx,
-// and says how many records wait and why.
+// Wait returns once no record is waiting, and that is saved, so that even an exit without Close repeats no call. Its
+// error then wraps ErrUndelivered if Stats counts dead letters or lost records. If ctx ends first, the error wraps that
+// of ctx, and says how many records wait and why.
 func (q *Queue) Wait(ctx context.Context) error {
 	for pause := shortestPoll; ; pause = min(2*pause, longestPoll) {
 		if q.Stats().Waiting == 0 {
@@ -28,7 +29,7 @@ func (q *Queue) Wait(ctx context.Context) error {
 				return fmt.Errorf("spool: wait: confirm on the disk that no record waits: %w", err)
 			}
 			if isEmpty {
-				return nil
+				return undeliveredError(q.Stats())
 			}
 		}
 		q.delivery.EndLinger()
@@ -91,4 +92,20 @@ func (q *Queue) stillWaiting(cause error) error {
 		return fmt.Errorf("%w; the last failure was %s", err, why)
 	}
 	return err
+}
+
+// undeliveredError returns nil if every record that no longer waits was delivered or dropped.
+func undeliveredError(st Stats) error {
+	var causes []string
+	if st.Dead > 0 {
+		causes = append(causes, "the queue has "+units.Count(st.Dead, "dead letter")+" (see DeadLetters, Requeue and Drop)")
+	}
+	if st.Lost > 0 {
+		causes = append(causes, "the queue has lost "+units.Count(st.Lost, "record")+" (to clear that, run the daemon "+
+			"on its directory, and then weir acknowledge)")
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrUndelivered, strings.Join(causes, ", and "))
 }

@@ -6,7 +6,6 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/budget"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/wab"
 )
 
 // Undelivered is what one sink has yet to get, at one moment. Its records wait in two places, the log and the
@@ -89,11 +88,6 @@ func (s *Shard) countLocked() shardBacklog {
 // OfRemoved returns what a sink that is no longer configured has left. It has no cursor, so those are only letters.
 func OfRemoved(letters *deadletter.Store) Undelivered {
 	return Undelivered{letters: letters.Stats(), removed: true}
-}
-
-// LogHasRecords reports whether any sink has a backlog in a log. It is for the time before the accounts are open.
-func LogHasRecords(log *wab.Log) bool {
-	return slices.ContainsFunc(log.Shards(), func(s *wab.Shard) bool { return s.Stats().BacklogRecords > 0 })
 }
 
 // Backlog returns the backlog of a shard.

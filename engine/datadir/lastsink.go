@@ -1,31 +1,24 @@
 package datadir
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// otherSinkFile is an empty file that exists unless the last run delivered to the default file. Earlier releases
-// ignore it.
+// otherSinkFile is an empty file that exists once a run has had another sink than the default file, or has held its
+// records for one.
 const otherSinkFile = "other-sink"
 
-// RememberSink durably notes whether this run delivers to the default file. Call it before records are accepted.
-func RememberSink(data vfs.FS, usesDefaultFile bool) error {
+// RememberOtherSink durably notes that the default file is not the directory's only sink. Call it before records are
+// accepted.
+func RememberOtherSink(data vfs.FS) error {
 	entries, err := data.ReadDir(".")
-	if err != nil {
+	if err != nil || slices.ContainsFunc(entries, IsOtherSinkFile) {
 		return err
 	}
-	marked := slices.ContainsFunc(entries, IsOtherSinkFile)
-	switch {
-	case usesDefaultFile && marked:
-		return errors.Join(data.Remove(otherSinkFile), data.SyncDir("."))
-	case !usesDefaultFile && !marked:
-		return vfs.WriteFile(data, otherSinkFile, func(vfs.File) error { return nil })
-	}
-	return nil
+	return vfs.WriteFile(data, otherSinkFile, func(vfs.File) error { return nil })
 }
 
-// IsOtherSinkFile reports whether e shows that the last run did not deliver to the default file.
+// IsOtherSinkFile reports whether e is the note of RememberOtherSink.
 func IsOtherSinkFile(e vfs.Entry) bool { return e.Name == otherSinkFile }

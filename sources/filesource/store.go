@@ -178,3 +178,11 @@ func (s *Source) save() {
 	}
 	s.dirty, s.forgotten, s.stored = map[*stream]bool{}, map[*stream]bool{}, s.scanned
 }
+
+// CheckState returns the error that a start would get from reading the state file at path.
+func CheckState(path string) error {
+	if _, err := readState(path); err != nil {
+		return fmt.Errorf("source.file: load positions: %w", err)
+	}
+	return nil
+}

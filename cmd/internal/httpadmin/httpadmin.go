@@ -35,13 +35,17 @@ type Settings struct {
 	MaxSocketConnections int
 	// AnyHost lists the paths that are served under every host name. The program sets it.
 	AnyHost []string
+
+	// isListenGiven is true if the user has set Listen. Monitors then expect this daemon there, and no other.
+	isListenGiven bool
 }
 
 // Declare declares the settings. listen is the default address, and pages describes what is served
 // there.
 func (o *Settings) Declare(s *setting.Section, listen, pages string) {
 	s.Text("listen", &o.Listen, listen,
-		"host:port that serves "+pages+", all read-only. Empty: disabled.").Short("admin", "")
+		"host:port that serves "+pages+", all read-only. If it is set and in use, the daemon does not start. Empty: "+
+			"disabled.").Short("admin", "")
 	s.Texts("hosts", &o.Hosts, nil, "Host names that admin.listen accepts besides IP addresses, localhost and this "+
 		"machine's name. This prevents DNS rebinding.")
 	s.Text("socket", &o.Socket, "", "Path of the admin socket, mode 0600. Empty: admin.sock in the data directory.")
@@ -53,6 +57,7 @@ func (o *Settings) Declare(s *setting.Section, listen, pages string) {
 
 // Check validates the addresses.
 func (o *Settings) Check(l *setting.Loader) {
+	o.isListenGiven = l.Origin("admin.listen") != ""
 	if err := unixsocket.CheckPath(o.Socket); err != nil {
 		l.Add("admin.socket", "%w", err)
 	}
@@ -97,7 +102,7 @@ func New(o Settings, handler func(local bool) http.Handler, log *slog.Logger) (*
 		if err == nil {
 			s.tcp = listeners.New(tcp)
 		}
-		if errors.Is(err, syscall.EADDRINUSE) { // probably another daemon on this machine; not fatal
+		if errors.Is(err, syscall.EADDRINUSE) && !o.isListenGiven { // Another daemon may have the default.
 			log.Warn("the status page is disabled because its address is in use: choose another with --admin",
 				"address", o.Listen)
 			err = nil

@@ -108,10 +108,17 @@ func Temporary(file string) string {
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
 		return ""
 	}
-	if place := CurrentSandbox().temporaryPlace(resolve(file)); place != "" {
+	return whereTemporary(file)
+}
+
+// IsTemporary reports whether such a restart is known to delete a directory.
+func IsTemporary(dir string) bool { return whereTemporary(dir) != "" }
+
+func whereTemporary(path string) string {
+	if place := CurrentSandbox().temporaryPlace(resolve(path)); place != "" {
 		return place
 	}
-	if AckCaveat(file) == Type("tmpfs").AckCaveat() {
+	if AckCaveat(path) == Type("tmpfs").AckCaveat() {
 		return "only in memory, so a reboot or an unmount deletes it"
 	}
 	return ""

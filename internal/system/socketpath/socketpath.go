@@ -26,32 +26,50 @@ const (
 // In returns the default socket of a data directory.
 func In(dataDir string) string { return filepath.Join(dataDir, "weir.sock") }
 
-// Find returns the socket that a daemon with this environment and working directory listens on.
+// Find is like Configured, but returns the default socket if the configuration cannot be read. A producer often has no
+// right to read it.
 func Find() string {
-	if path := cmp.Or(os.Getenv("WEIR_SOCKET"), os.Getenv("WEIR_SOCKET_PATH")); path != "" {
+	if path, err := Configured(); err == nil {
 		return path
-	}
-	file := configured()
-	if file.Socket.Path != "" {
-		return file.Socket.Path
-	}
-	if dir := cmp.Or(os.Getenv("WEIR_DATA_DIR"), os.Getenv("WEIR_WAB_DIR"), file.WAB.Dir); dir != "" {
-		return In(dir)
 	}
 	return Default()
 }
 
-// configured returns what the daemon's file, or else its text in the environment, says about the socket.
-func configured() config {
+// Configured returns the socket that a daemon with this environment and working directory listens on. It fails if that
+// depends on a configuration that it cannot read, unless that is the package's.
+func Configured() (string, error) {
+	if path := cmp.Or(os.Getenv("WEIR_SOCKET"), os.Getenv("WEIR_SOCKET_PATH")); path != "" {
+		return path, nil
+	}
+	file, err := readConfig()
+	dir := cmp.Or(os.Getenv("WEIR_DATA_DIR"), os.Getenv("WEIR_WAB_DIR"), file.WAB.Dir)
+	switch {
+	case file.Socket.Path != "":
+		return file.Socket.Path, nil
+	case dir != "":
+		return In(dir), nil
+	case ConfigFile() == PackagedConfig:
+		return packagedSocket, nil
+	case err != nil:
+		return "", err
+	}
+	return In(defaultDataDir), nil
+}
+
+// readConfig returns what the daemon's file, or else its text in the environment, says about the socket.
+func readConfig() (config, error) {
 	if file := ConfigFile(); file != "" {
 		return decode[config](file)
 	}
 	var c config
 	if _, err := toml.Decode(os.Getenv(TextVariable), &c); err != nil {
-		return config{}
+		return config{}, invalid(TextVariable)
 	}
-	return c
+	return c, nil
 }
+
+// invalid leaves out the parser's error, which may quote a secret.
+func invalid(origin string) error { return errors.New(origin + " is not a valid configuration") }
 
 // Default returns the socket to use if no setting names one.
 func Default() string {
@@ -82,7 +100,10 @@ func usePackaged() bool {
 type Settings struct{ Path, Mode, Group string }
 
 // SettingsIn returns empty settings if the file is unreadable or invalid.
-func SettingsIn(file string) Settings { return decode[struct{ Socket Settings }](file).Socket }
+func SettingsIn(file string) Settings {
+	c, _ := decode[struct{ Socket Settings }](file)
+	return c.Socket
+}
 
 // config is the part of a configuration file that locates the socket.
 type config struct {
@@ -90,16 +111,16 @@ type config struct {
 	WAB    struct{ Dir string }
 }
 
-// decode treats an unreadable file as empty, because a producer often has no right to read it.
-func decode[T any](path string) (empty T) {
+// decode returns the zero value with an error.
+func decode[T any](path string) (empty T, err error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return empty
+		return empty, err
 	}
 	defer f.Close() // read-only
 	var c T
 	if _, err := toml.NewDecoder(io.LimitReader(f, maxConfigBytes)).Decode(&c); err != nil {
-		return empty
+		return empty, invalid(path)
 	}
-	return c
+	return c, nil
 }

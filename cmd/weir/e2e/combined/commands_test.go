@@ -198,7 +198,8 @@ func (h *history) checkReplayStatus(r rule, d *destination, status int, output s
 	for problem := range strings.SplitSeq(strings.TrimSpace(problems), "\n") {
 		isConflict := h.hasMerged && strings.Contains(problem, "another data directory")
 		lostRace := r == replaySucceeds && strings.Contains(problem, "deleted during the replay")
-		if !isConflict && !lostRace {
+		leavesDeadLetters := r == replaySucceeds && strings.Contains(problem, "which the daemon does not retry")
+		if !isConflict && !lostRace && !leavesDeadLetters {
 			h.fail("exit", "the replay to the sink %s failed, although its endpoint is healthy:\n%s", d.name, output)
 		}
 	}

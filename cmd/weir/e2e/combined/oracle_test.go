@@ -5,8 +5,10 @@ package combined
 import (
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/completion"
 	"github.com/weir-agent/weir/drain"
 )
 
@@ -46,8 +48,9 @@ func (h *history) wantNothingMissing(because string) {
 // checkExitStatus judges a graceful stop.
 func (h *history) checkExitStatus(status int) {
 	switch mayFail := h.settings["fail_if_undelivered"] != ""; {
-	case status == 0 && mayFail && h.handsOff():
-		h.wantMissingInBucket("weir has exited with status 0 despite fail_if_undelivered")
+	case status == 0 && h.handsOff():
+		h.wantMissingInBucket("weir has exited with status 0 after a hand-off")
+	case status == 1 && strings.Contains(h.daemon.Log.String(), "the hand-off is incomplete"):
 	case status == 0 && mayFail:
 		h.wantNothingMissing("weir has exited with status 0 despite fail_if_undelivered")
 	case status == 0, status == 1 && mayFail:
@@ -136,9 +139,8 @@ func (h *history) deliverEverything() {
 	for _, d := range h.model.sinks() {
 		needsRetry = needsRetry || d.troubled
 		d.repair()
-		d.paused = false
 	}
-	h.post("drain/resume")
+	h.resumeAll()
 	if needsRetry {
 		h.reload()
 	}
@@ -178,7 +180,7 @@ func (h *history) finish() {
 // checkLossReport acknowledges the losses, for which a strict wait must fail until then.
 func (h *history) checkLossReport() {
 	// After a start, weir looks for a missing tailed file for a while before it reports a loss. The wait covers that.
-	h.weir("drain wait --timeout " + patience.String())
+	plainStatus, output := h.try("drain wait --timeout " + patience.String())
 	st := h.status()
 	isReported := slices.ContainsFunc(st.Conditions, func(c admin.Condition) bool { return c.Loss })
 	for _, d := range h.model.sinks() {
@@ -186,6 +188,12 @@ func (h *history) checkLossReport() {
 		if causes.Expired+causes.OverLimit > 0 && !isReported {
 			h.fail("status", "%s has lost records, but no condition says so: %+v", d.name, causes)
 		}
+	}
+	if plainStatus != 0 && (!isReported || !strings.Contains(output, "run weir acknowledge")) {
+		h.fail("exit", "weir drain wait has failed without a loss:\n%s", output)
+	}
+	if plainStatus == 0 && len(completion.Losses(st.Conditions)) > 0 {
+		h.fail("exit", "weir drain wait has succeeded, although a loss is reported")
 	}
 	if !isReported {
 		return

@@ -86,7 +86,7 @@ func (h *history) restore(_ *destination, variant int) {
 	h.walBound = h.storedBound
 	h.noteLimits()
 	h.backup = nil
-	h.start()
+	h.startResumed()
 }
 
 func (h *history) replaceData(with string) {
@@ -107,7 +107,7 @@ func (h *history) merge(d *destination, variant int) {
 	}
 	h.allowMergeCosts()
 	if h.backup == nil || variant%4 < 2 {
-		h.start()
+		h.startResumed()
 		h.push(d, variant)
 		h.send("socket", 30, func(int) (key, text string) { return "k1", strings.Repeat("m", 100*variant) })
 		h.terminate() // its exit status says nothing about the first directory's records
@@ -153,7 +153,7 @@ func (h *history) deliverMerged() {
 			delete(d.settings, "drain.order_key")
 		}
 	}
-	h.start()
+	h.startResumed()
 	h.deliverEverything()
 	for _, d := range keyed {
 		d.settings["drain.order_key"] = orderKey
@@ -189,5 +189,5 @@ func (h *history) rescue(*destination, int) {
 		h.hasMerged = false
 		h.hadDiskFault = false
 	}
-	h.start()
+	h.startResumed()
 }

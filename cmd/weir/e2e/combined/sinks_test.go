@@ -99,7 +99,7 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 	}
 	h.noteLimits()
 	h.backup = nil
-	h.start()
+	h.startResumed()
 }
 
 // gained returns the sources that a sink selects after a change, and did not select before it.

@@ -159,9 +159,6 @@ func (h *history) start() {
 	h.deleteDisownedBacklogs()
 	h.writeConfig()
 	h.endpoint.firstRun = h.run
-	for _, d := range h.model.sinks() {
-		d.paused = false
-	}
 	var err error
 	h.daemon, err = launch.Start(h.command(context.Background(), "run"))
 	h.must(err)
@@ -169,6 +166,19 @@ func (h *history) start() {
 		h.unlocked(func() { isUp = h.admin().Call(context.Background(), http.MethodGet, "/healthz", nil) == nil })
 		return isUp
 	})
+}
+
+// startResumed is for a start after which an operator cannot know the pauses, because the directory or the sinks differ.
+func (h *history) startResumed() {
+	h.start()
+	h.resumeAll()
+}
+
+func (h *history) resumeAll() {
+	h.post("drain/resume")
+	for _, d := range h.model.sinks() {
+		d.paused = false
+	}
 }
 
 // stop ends the daemon gracefully, and checks its exit status.

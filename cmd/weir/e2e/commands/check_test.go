@@ -64,7 +64,8 @@ func startCases() []startCase {
 			"source.file.paths = ['DIR/junk']\n" + hubSource},
 		{
 			name: "outbox: no password file", verdict: refusedHere, mention: "password_file",
-			config: "[source.outbox]\nurl = 'postgres://weir@SERVER/app'\ndone = 'delete'\npassword_file = 'DIR/missing'",
+			config: sinkInOut + "[source.outbox]\nurl = 'postgres://weir@SERVER/app'\ndone = 'delete'\npassword_file = 'DIR/missing'",
+			script: "mkdir out",
 		},
 
 		{name: "data: is repaired", script: "mkdir -m 777 data; mkdir -m 777 data/deadletter"},
@@ -179,6 +180,11 @@ func startCases() []startCase {
 			config: httpOnPort + "source.otlp.listen = ['PORT']",
 		},
 
+		{name: "no sink: a hand-off", verdict: refusedAnywhere, mention: "sink.type", config: "handoff.url = 'http://SERVER/bucket'"},
+		{
+			name: "no sink: an outbox", verdict: refusedAnywhere, mention: "sink.type",
+			config: "[source.outbox]\nurl = 'postgres://SERVER/db'\ndone = 'delete'",
+		},
 		{name: "keys: valid", config: "wab.key_file = 'keys'", script: "printf %064d 1 >keys"},
 		{name: "keys: invalid", verdict: refused, mention: "hex digits", config: "wab.key_file = 'junk'"},
 		{name: "keys: missing", verdict: refusedHere, mention: "no such file", config: "wab.key_file = 'DIR/keys'"},

@@ -31,15 +31,21 @@ func TestCommandsAndTheGoClientFindTheSameDaemon(t *testing.T) {
 	local := weirtest.StartCommand(t, "weir-data", program, "run", "--admin", "")
 	wantFound(t, "weir-data/weir.sock")
 
-	// Version 1.2.0 pushed to the daemon in the working directory, whatever this variable said.
-	t.Setenv("WEIR_DATA_DIR", "other")
-	out, err := exec.Command(program, "health").CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "warning: using the daemon at weir-data/weir.sock") {
-		t.Errorf("%v: %s", err, out)
+	// The daemon in the working directory is not the one that these variables name.
+	weirtest.WriteFile(t, "invalid.toml", "[wab")
+	for variable, want := range map[string]string{
+		"WEIR_DATA_DIR=other": "other/weir.sock", "WEIR_CONFIG=missing.toml": "missing.toml",
+		"WEIR_CONFIG=invalid.toml": "invalid.toml is not a valid", "WEIR_CONFIG_TEXT=[wab": "WEIR_CONFIG_TEXT is not a valid",
+	} {
+		push := exec.Command(program, "push")
+		push.Env = append(os.Environ(), variable)
+		push.Stdin = strings.NewReader("record\n")
+		if out, err := push.CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: %v: %s", variable, err, out)
+		}
 	}
 	local.Kill() // its socket file stays
-	weirtest.StartCommand(t, "other", program, "run", "--admin", "")
-	t.Setenv("WEIR_DATA_DIR", "")
+	weirtest.StartCommand(t, "other", program, "run", "--admin", "", "--data-dir", "other")
 
 	weirtest.WriteFile(t, "dir.toml", "\ufeff[wab]\r\ndir = 'other'\r\n")
 	weirtest.WriteFile(t, "socket.toml", "socket.path = 'other/weir.sock'")

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -123,8 +124,7 @@ func TestTheDefaultSinkNeverTakesAnotherSinksBacklog(t *testing.T) {
 		unmarked             bool // as version 1.2.0 leaves a directory
 	}{
 		"no configuration":     {typedSink, "", "--sink file", true, false},
-		"no type":              {typedSink, untypedSink, `type = "http"`, true, false},
-		"no type in a list":    {namedSink, "[[sink]]\nname = 'api'\n" + untypedSink, `type = "http"`, true, false},
+		"no type":              {untypedSink, "", "--sink file", true, false},
 		"unmarked":             {typedSink, "", "--sink file", false, true},
 		"unmarked, named sink": {namedSink, "", "--sink file", true, true},
 	} {
@@ -209,33 +209,42 @@ func TestTheStatusPointsOutAnUnreadConfiguration(t *testing.T) {
 	a.want("status --check=warn", 0, "./weir.toml was not read")
 }
 
-func TestASectionWithoutATypeHoldsANewDirectory(t *testing.T) {
-	t.Parallel()
-	a := newOwnAPI(t)
-	a.startWith(untypedSink)
-	a.push("a")
-	a.wantHeld(`type = "http"`)
-	a.Stop()
-	a.wantDelivered(typedSink, "/events a")
-}
-
-func TestTheDefaultSinkDeliversWhatIsItsOwn(t *testing.T) {
-	t.Parallel()
-	a := newOwnAPI(t)
-	a.startWith(typedSink) // it leaves no backlog
-	a.Stop()
-	for i, config := range []string{"", "", untypedSink, typedSink, "[sink]\ntype = 'file'", ""} {
-		a.startWith(config)
-		a.run("drain wait --timeout 2m", 0)
-		out := a.run("status --check=warn", 0)
-		if strings.Contains(out, "hint: [sink.http] has no effect") != (config == untypedSink) {
-			t.Errorf("run %d: %s", i, out)
-		}
-		a.run("drain pause", 0)
-		a.push(fmt.Sprint(i))
-		a.Stop()
-	}
-	if got := weirtest.Delivered(t, a.dir).Counts(); !maps.Equal(got, map[string]int{"0": 1, "1": 1, "3": 1, "4": 1}) {
-		t.Errorf("the file has %v", got)
+func TestTheDefaultSinkServesOnlyATrial(t *testing.T) {
+	const image, key = "WEIR_IMAGE=1", "WEIR_WAB_KEY_ENV=KEY"
+	for name, tc := range map[string]struct {
+		before []string // the configurations of earlier runs, which leave no backlog
+		env    string
+		advice string // empty: it delivers
+	}{
+		"a new directory":                 {},
+		"a new directory in the image":    {env: image, advice: "Set the sink's address"},
+		"a trial that moves to the image": {before: []string{""}, env: image},
+		"the file was chosen":             {before: []string{"sink.type = 'file'"}},
+		"encryption":                      {env: key, advice: "plain text"},
+		"encryption after a trial":        {before: []string{""}, env: key, advice: "plain text"},
+		"another sink":                    {before: []string{"", typedSink}, advice: "--sink file"},
+		"another sink, long ago":          {before: []string{typedSink, "sink.type = 'file'"}, advice: "--sink file"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newOwnAPI(t)
+			for _, config := range tc.before {
+				a.startWith(config)
+				a.Stop()
+			}
+			a.Env = append(a.Env, "KEY="+strings.Repeat("ab", 32), cmp.Or(tc.env, "OTHER=1"))
+			a.startWith("")
+			a.push("a")
+			if tc.advice != "" {
+				a.wantHeld(tc.advice)
+				a.Stop()
+				a.wantDelivered(untypedSink, "/events a")
+				return
+			}
+			a.run("drain wait --timeout 2m", 0)
+			if got := weirtest.Delivered(t, a.dir).Counts(); !maps.Equal(got, map[string]int{"a": 1}) {
+				t.Errorf("the file has %v", got)
+			}
+		})
 	}
 }

@@ -113,7 +113,9 @@ func TestTheDaemonTakesOverASpoolAndHandsItBack(t *testing.T) {
 			q, err := s.open(dir)
 			s.check(err)
 			s.check(q.Push(t.Context(), []byte("dead 1"), []byte("good 1")))
-			s.check(q.Wait(t.Context()))
+			if err := q.Wait(t.Context()); !errors.Is(err, spool.ErrUndelivered) {
+				t.Fatalf("Wait with a dead letter: %v", err)
+			}
 			s.check(q.Push(t.Context(), []byte("stuck 1")))
 			s.wantOutput(dir, "rejected", "deadletter", "list")
 			s.wantOutput(dir, "stuck 1", "segment", "dump")
@@ -158,6 +160,7 @@ func TestTheDaemonTakesOverASpoolAndHandsItBack(t *testing.T) {
 				t.Errorf("%+v, after %d deliveries of %d records", st, len(s.accepted), len(want))
 			}
 			s.startOn(dir, config)
+			s.wantOutput(dir, "", "drain", "resume")
 			s.wantOutput(dir, "everything is delivered", "drain", "wait", "--strict")
 		})
 	}
@@ -183,6 +186,7 @@ func TestASpoolRefusesWhatOnlyTheDaemonCanDeliver(t *testing.T) {
 	}
 
 	daemon = s.startOn(dir, config)
+	s.wantOutput(dir, "", "drain", "resume")
 	s.wantOutput(dir, "everything is delivered", "drain", "wait", "--strict")
 	post("dead request")
 	daemon.Await("a dead letter", func() bool {
@@ -190,7 +194,7 @@ func TestASpoolRefusesWhatOnlyTheDaemonCanDeliver(t *testing.T) {
 		st := weirtest.StatusOf(t, dir)
 		return st.Dead.Records-st.Dead.Parked == 1
 	})
-	s.wantOutput(dir, "", "drain", "wait")
+	weirtest.Await(t, dir, func(st weirtest.ShownStatus) bool { return st.Backlog == 0 })
 	daemon.Stop()
 	before := len(s.accepted)
 	q, err := s.open(dir)
@@ -199,7 +203,9 @@ func TestASpoolRefusesWhatOnlyTheDaemonCanDeliver(t *testing.T) {
 		s.check(err)
 		s.check(q.Requeue(t.Context(), letter.ID))
 	}
-	s.check(q.Wait(t.Context()))
+	if err := q.Wait(t.Context()); !errors.Is(err, spool.ErrUndelivered) {
+		t.Errorf("Wait with a dead letter: %v", err)
+	}
 	s.check(q.Close())
 	if q.Stats().Dead != 1 || len(s.accepted) != before {
 		t.Errorf("after a requeue: %+v, and the function got %q", q.Stats(), s.accepted[before:])
@@ -207,6 +213,7 @@ func TestASpoolRefusesWhatOnlyTheDaemonCanDeliver(t *testing.T) {
 
 	asRecords := "[source.http]\nformat = 'record'\nlisten = '" + address + "'\n[sink]\n" + spooledSink
 	daemon = s.startOn(dir, asRecords)
+	s.wantOutput(dir, "", "deadletter", "drop", "--all", "--yes")
 	s.wantOutput(dir, "", "drain", "pause")
 	post("plain body")
 	daemon.Stop()

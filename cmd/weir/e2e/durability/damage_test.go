@@ -42,6 +42,9 @@ func TestDamageIsFoundShownAndSalvaged(t *testing.T) {
 	}
 
 	weirtest.Start(t, dir)
+	if out, err := weirtest.Run(t, dir, "drain", "resume"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 	weirtest.Await(t, dir, func(s weirtest.ShownStatus) bool { return s.Backlog == 0 })
 	seen := weirtest.Delivered(t, dir).Counts()
 	if seen["before the damage"] != 1 || seen["after the damage"] != 1 || len(seen) != 2 {

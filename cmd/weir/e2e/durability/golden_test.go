@@ -209,7 +209,7 @@ func makeGolden(t *testing.T, folder string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range sockets {
+	for _, name := range append(sockets, filepath.Join(dir, "paused.default")) {
 		if err := os.Remove(name); err != nil {
 			t.Fatal(err)
 		}

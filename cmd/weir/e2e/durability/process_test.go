@@ -60,7 +60,7 @@ func killAtRandomMoments(t *testing.T, kills int, settings string) (flags []stri
 	layouts := weirtest.NewLayouts(t, kills)
 	a := &weirtest.Feeder{Mix: ledger.Mix{Largest: testtier.Size(64<<10, 4<<20), LargeOneIn: 50}}
 	for i := range kills {
-		weirtest.WriteFile(t, config, layouts.Section(i)+settings)
+		weirtest.WriteFile(t, config, "sink.type = 'file'\n"+layouts.Section(i)+settings)
 		p := weirtest.Start(t, dir, "--config", config)
 		ctx, cancel := context.WithCancel(t.Context())
 		var wg sync.WaitGroup

@@ -219,7 +219,7 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 		t.Errorf("reload: %v\n%s", err, out)
 	}
 	weirtest.WriteFile(t, file, weirtest.SinkDrain+sinkTable("easy", moved.URL)+sinkTable("picky", picky.URL))
-	if out, err := weirtest.Run(t, dir, "reload"); err != nil || out != "changed in the configuration, needs a restart: sink\n" {
+	if out, err := weirtest.Run(t, dir, "reload"); err == nil || !strings.Contains(out, "needs a restart: sink\n") {
 		t.Errorf("reload with the sinks in another order: %v\n%s", err, out)
 	}
 	if out, err := weirtest.Run(t, dir, "drain", "resume"); err != nil {

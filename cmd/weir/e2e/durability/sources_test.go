@@ -61,7 +61,7 @@ func TestRequestsSurviveKills(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "weir.toml")
 	r.Env = append(r.Env, "WEIR_CONFIG="+config)
 	for round := range rounds {
-		weirtest.WriteFile(t, config, layouts.Section(round))
+		weirtest.WriteFile(t, config, "sink.type = 'file'\n"+layouts.Section(round))
 		r.Start()
 		killed := make(chan struct{})
 		acked := make(chan struct{}, 1000)

@@ -243,6 +243,7 @@ func TestARescueKeepsTheOrderAcrossAGap(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
+	r.run("drain resume", 0)
 	r.permit(50)
 	r.stop()
 	r.spillAll(importEvents)

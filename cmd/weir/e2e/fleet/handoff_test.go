@@ -213,7 +213,7 @@ func TestAJobSaysWhatToDoAboutARecordThatKeepsFailing(t *testing.T) {
 		owner.push("good") // a record dies only while others are accepted
 		return owner.call("/api/v1/status", &st) == nil && st.Sinks[0].Balance.Dead == 1
 	})
-	owner.want(0, "except 1 dead letter", "drain wait")
+	owner.want(1, "except 1 dead letter", "drain wait")
 	found, err := owner.command("where", "--json", "--text", "bad").Output()
 	var own struct{ ID string }
 	if err != nil || json.Unmarshal(found, &own) != nil {

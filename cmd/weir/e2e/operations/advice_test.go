@@ -163,7 +163,7 @@ var adviceCases = map[string]adviceCase{
 		s.stop()
 		s.flip(hit)
 		s.forget(func(name string) bool { return name == hit })
-		s.start()
+		s.startResumed()
 	}},
 	"damage": {cause: func(s *site) {
 		s.stop()
@@ -354,7 +354,8 @@ func reloadWith(text string) func(*site) {
 func addShard(s *site) {
 	backlogOf(1)(s)
 	s.shards = 2
-	s.reload("needs a restart")
+	s.write()
+	s.expect(false, "reload", "needs a restart")
 }
 
 // seedOldRecords gives the data directory n records that have waited for ten minutes.

@@ -316,7 +316,7 @@ var mishaps = map[string]func(k *bookkeeper, sink string){
 			k.lose(sink, hit, "records_damaged")
 		}
 		k.drain = ""
-		k.start()
+		k.startResumed()
 	},
 }
 

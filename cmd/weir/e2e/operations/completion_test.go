@@ -61,7 +61,7 @@ func TestWaitExitStatusAndLastLineAgree(t *testing.T) {
 			s.top = "fail_if_undelivered = true"
 			c.cause(s)
 			complete := c.left == ""
-			s.run("drain wait")
+			s.expect(complete, "drain wait")
 			s.expect(complete, "drain wait --strict")
 			status := s.Stop()
 			log := s.Log.String()
@@ -90,11 +90,11 @@ func TestAWaitCoversRequeuedRecordsUntilTheyAreTried(t *testing.T) {
 	s.start()
 	names := s.makeDeadLetters(5)
 	s.run("deadletter requeue --all")
-	s.run("drain wait", "except") // they were tried, and keep failing
+	s.expect(false, "drain wait", "except") // they were tried, and keep failing
 
 	s.run("drain pause") // it stands for whatever delays the attempt, such as the scan of a large queue
 	s.run("deadletter requeue --all")
-	s.expect(false, "drain wait --timeout 1s", "5 records still undelivered")
+	s.expect(false, "drain wait", "paused, with 5 records undelivered")
 	s.mu.Lock()
 	s.lenient = true
 	s.mu.Unlock()

@@ -54,7 +54,7 @@ func TestAMergeWithEqualNumbersEndsWithAnExactBalance(t *testing.T) {
 	}
 	weirtest.CopyPrivate(t, s.path("one"), s.path("two"))
 	s.must(os.Rename(s.path("two"), s.path("data")))
-	s.start()
+	s.startResumed()
 	s.until("both backlogs", func(st admin.Status) bool { return st.Sinks[0].Balance.Stored == 40 })
 	s.endOutages()
 	s.run("drain wait --strict")
@@ -93,7 +93,7 @@ func TestAMergeDuringAnOutageBlocksNoOrderKey(t *testing.T) {
 	}
 	weirtest.CopyPrivate(t, s.path("one"), s.path("two"))
 	s.must(os.Rename(s.path("two"), s.path("data")))
-	s.start()
+	s.startResumed()
 	s.expect(false, "drain wait --timeout 1s")
 	s.endOutages()
 	s.run("drain wait --strict --timeout " + patience.String())

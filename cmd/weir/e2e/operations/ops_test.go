@@ -78,7 +78,7 @@ func TestReload(t *testing.T) {
 	weirtest.WriteFile(t, file, text(next.URL, "debug", "[wab]\nshards = 2\n"))
 	out, err = weirtest.Run(t, dir, "reload")
 	if want := "changed: sink.http.url, log.level\nchanged in the configuration, needs a restart: " +
-		"wab.shards\n"; err != nil || out != want {
+		"wab.shards\n"; err == nil || !strings.HasPrefix(out, want) {
 		t.Errorf("reload: %v, %q, want %q", err, out, want)
 	}
 	weirtest.PushText(t, dir, "two")

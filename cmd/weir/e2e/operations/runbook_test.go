@@ -99,7 +99,7 @@ var procedures = map[string]func(s *site){
 		s.run("drain pause")
 		s.answer("b", 0)
 		s.run("drain resume")
-		s.run("drain wait --timeout 2m", "except 2 dead letters")
+		s.expect(false, "drain wait --timeout 2m", "except 2 dead letters")
 	},
 	"The backlog grows although the endpoint is healthy": func(s *site) {
 		s.answer("b", 0)
@@ -264,7 +264,8 @@ var procedures = map[string]func(s *site){
 	},
 	"A configuration change is not applied": func(s *site) {
 		s.shards = 2
-		s.reload("needs a restart")
+		s.write()
+		s.expect(false, "reload", "needs a restart")
 		s.run("status", "A restart is needed to apply wab.shards")
 		s.restart()
 	},

@@ -271,6 +271,22 @@ func (s *site) start() {
 	s.Start()
 }
 
+// startResumed also ends the pauses of an earlier run.
+func (s *site) startResumed() {
+	s.t.Helper()
+	s.start()
+	s.run("drain resume")
+}
+
+// awaitIdle runs weir drain wait, which may fail only because records are dead, parked or lost.
+func (s *site) awaitIdle() {
+	s.t.Helper()
+	out, ok := s.try("drain wait")
+	if !ok && !strings.Contains(out, "weir deadletter list") && !strings.Contains(out, "weir acknowledge") {
+		s.t.Fatalf("weir drain wait:\n%s\n%s", out, s.Log)
+	}
+}
+
 func (s *site) stop() {
 	s.t.Helper()
 	if code := s.Stop(); code != 0 {

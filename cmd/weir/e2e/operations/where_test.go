@@ -44,8 +44,8 @@ func TestWhereAnswersForACoordinateWhoseSegmentIsGone(t *testing.T) {
 	s.flip("third")
 	s.run("where fourth", "waiting", "does not respond", "not searched in full")
 	s.run("where "+damaged, "given up: it is damaged")
-	s.start()
-	s.run("drain wait", "records were given up")
+	s.startResumed()
+	s.expect(false, "drain wait", "records were given up")
 	s.restart()
 	s.expect(false, "status --check", "has lost 1 record")
 	s.run("status", "4 stored = 2 delivered + 0 waiting + 0 parked + 0 dead + 2 given up", "1 damaged, 1 discarded")
@@ -84,8 +84,8 @@ func TestMissingSegmentsAreALossOfAtLeastWhatIsKnown(t *testing.T) {
 	for _, name := range s.segments()[:2] {
 		s.must(os.Remove(name))
 	}
-	s.start()
-	s.run("drain wait")
+	s.startResumed()
+	s.expect(false, "drain wait", "at least 1 record")
 	s.restart()
 	if a, b := s.balance(0), s.balance(1); a.GivenUp != 0 || a.AtLeast || b.GivenUp != 1 || !b.AtLeast {
 		t.Errorf("a has %+v, b has %+v", a, b)
@@ -114,8 +114,8 @@ func TestSeveralMissingSegmentsAfterTheCursorAreALossOfAtLeastWhatIsKnown(t *tes
 	for _, name := range s.segments()[1:3] {
 		s.must(os.Remove(name))
 	}
-	s.start()
-	s.run("drain wait")
+	s.startResumed()
+	s.expect(false, "drain wait", "at least 1 record")
 	if b := s.balance(0); b.Delivered != 2 || b.GivenUp != 1 || !b.AtLeast {
 		t.Errorf("the balance is %+v", b)
 	}
@@ -153,9 +153,9 @@ func TestDeadLettersThatAreRemovedAfterACrashAreUnknown(t *testing.T) {
 	s.start()
 	s.run("status", "4 stored = 3 delivered", "+ 1 unknown")
 	s.run("where "+bad, "unknown")
-	s.run("drain wait", "unaccounted for")
+	s.expect(false, "drain wait", "unaccounted for")
 	later := s.track("good")
-	s.run("drain wait")
+	s.awaitIdle()
 	s.run("where "+later, "delivered: the endpoint accepted it")
 }
 

@@ -37,7 +37,7 @@ func TestWaitsAndExits(t *testing.T) {
 			s.sql("INSERT INTO outbox (aggregate) VALUES (99)")
 			s.insert(100, "e", "i % 20")
 			a := s.start(settings{})
-			s.wantText(a.run("drain", "wait"), "everything is delivered, except 1 dead letter")
+			s.wantText(a.fail("drain", "wait"), "everything is delivered, except 1 dead letter")
 			s.wantEqual("rows", s.sql("SELECT count(*) FROM outbox"), "[1]")
 			s.wantText(a.fail("drain", "wait", "--strict"), "1 dead letter")
 			b := s.start(settings{})

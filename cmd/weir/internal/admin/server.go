@@ -35,8 +35,8 @@ type Options struct {
 	// PresentName, if not nil, returns the name of the sink that a request means, which may have been renamed.
 	PresentName func(sink string) string
 	// Pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
-	// reports whether the sink exists.
-	Pause func(sink string, yes bool) bool
+	// reports whether the sink exists. An error means that the change applies, but could not be stored.
+	Pause func(sink string, yes bool) (bool, error)
 	// Hold, if not nil, returns why the named sink, or any sink, cannot be resumed, or "".
 	Hold func(sink string) string
 	// EndLinger has the records that wait for their batch to fill sent at once.
@@ -144,7 +144,7 @@ func (o Options) Handler(local bool) http.Handler {
 func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/drain/pause", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, true,
-			"paused: nothing is delivered until weir drain resume or a restart; pushes are still accepted\n")
+			"paused: nothing is delivered until weir drain resume, even after a restart; pushes are still accepted\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/resume", func(w http.ResponseWriter, r *http.Request) {
 		o.pause(w, r, false, "resumed\n")
@@ -237,9 +237,15 @@ func (o Options) balanceRoutes(mux *http.ServeMux) {
 // pause pauses or resumes the sink named in the query, or all sinks if none is named.
 func (o Options) pause(w http.ResponseWriter, r *http.Request, yes bool, done string) {
 	sink := o.presentName(r.URL.Query().Get("sink"))
-	if !o.Pause(sink, yes) {
+	found, err := o.Pause(sink, yes)
+	if !found {
 		httpadmin.Text(w, http.StatusNotFound,
 			"there is no sink "+strconv.Quote(sink)+": weir status lists the sinks\n")
+		return
+	}
+	if err != nil {
+		httpadmin.Text(w, http.StatusInternalServerError, "the change applies now, but a restart would undo it: "+
+			err.Error()+": repair the disk, and repeat the command\n")
 		return
 	}
 	if !yes && o.Hold != nil && o.Hold(sink) != "" {

@@ -51,24 +51,19 @@ func (a *address) flags(cmd *cobra.Command) {
 	f.DurationVar(&a.wait, "wait", 0, "how long to wait for the daemon to start")
 }
 
-// find returns the socket to use. A daemon on the default socket takes precedence over the configured socket,
-// which is then returned as bypassed, because scripts written for version 1.2.0 push to that daemon.
-func (a *address) find() (socket, bypassed string) {
+// find returns the socket to use.
+func (a *address) find() (string, error) {
 	if a.named {
-		return a.socket, ""
+		return a.socket, nil
 	}
-	configured := socketpath.Find()
-	def := socketpath.Default()
-	if configured == def {
-		return def, ""
+	configured, err := socketpath.Configured()
+	if err != nil {
+		return "", fmt.Errorf("find the daemon: %w: correct that, or pass --socket", err)
 	}
-	if sameFile(configured, def) { // the short path, because the other may be too long to dial
-		return def, ""
+	if def := socketpath.Default(); sameFile(configured, def) { // the short path, because the other may be too long to dial
+		return def, nil
 	}
-	if isListening(def) {
-		return def, configured
-	}
-	return configured, ""
+	return configured, nil
 }
 
 func isListening(socket string) bool {
@@ -90,16 +85,15 @@ func sameFile(a, b string) bool {
 const pollInterval = 20 * time.Millisecond
 
 // connect waits up to a.wait for the daemon to pass a health check, and sets a.socket to its socket.
-func (a *address) connect(ctx context.Context, timeout time.Duration, notices io.Writer) (*weir.Client, error) {
+func (a *address) connect(ctx context.Context, timeout time.Duration) (*weir.Client, error) {
 	for begun := time.Now(); ; time.Sleep(pollInterval) {
-		socket, bypassed := a.find()
+		socket, err := a.find()
+		if err != nil {
+			return nil, err
+		}
 		c := weir.New(weir.Options{Path: socket, Timeout: timeout})
-		err := c.Health(ctx)
+		err = c.Health(ctx)
 		if err == nil {
-			if bypassed != "" {
-				fmt.Fprintf(notices, "warning: using the daemon at %s, although the settings name %s: "+
-					"pass --socket to choose\n", socket, bypassed)
-			}
 			a.socket = socket
 			return c, nil
 		}

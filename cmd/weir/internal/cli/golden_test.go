@@ -104,7 +104,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 			}
 			stop := startDaemon(t)
 			launchtest.Until(t, "the deliveries", func() bool { return len(end.deliveries()) >= len(owed) })
-			output(t, "drain", "wait")
+			awaitIdle(t)
 			wantNames(t, want)
 			wantBalances(t, want)
 			for former, present := range want.Renames {

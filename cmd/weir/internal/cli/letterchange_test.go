@@ -8,7 +8,7 @@ import (
 
 func TestDropSaysWhatItDeletesAndSparesParkedRecords(t *testing.T) {
 	pickyDaemon(t, "", "ndjson", "no\rline\nbad\n") // weir itself cannot encode the first
-	output(t, "drain", "wait")
+	awaitIdle(t)
 	if text := output(t, "status"); !strings.Contains(text, "1 dead, 1 parked") || strings.Contains(text, "endpoint rejected") {
 		t.Errorf("weir status: %s", text)
 	}

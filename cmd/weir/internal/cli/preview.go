@@ -29,11 +29,9 @@ func preview(c setting.Config, out io.Writer) error {
 	if errors.Is(err, errWouldNotStart) {
 		return err
 	}
-	for _, s := range cfg.AllSinks() {
-		if reason := holdOf(cfg, s); reason != "" {
-			fmt.Fprintf(out, "\nweir would accept records, but hold delivery. %s\n", reason)
-			return nil
-		}
+	if reason := holdOf(cfg); reason != "" {
+		fmt.Fprintf(out, "\nweir would accept records, but hold delivery. %s\n", reason)
+		return nil
 	}
 	if len(lines) > 0 {
 		fmt.Fprintf(out, "\nFor the records in %s, this configuration means:\n", cfg.WAB.Dir)
@@ -47,20 +45,20 @@ func preview(c setting.Config, out io.Writer) error {
 	return nil
 }
 
-// holdOf is inventory.Hold for a command. It returns "" if the data directory is not readable for this user.
-func holdOf(cfg *config.Config, s *config.Sink) string {
-	if !s.Unchosen() {
+// holdOf is inventory.Hold for a command. If this user cannot read the data directory, it judges the settings alone.
+func holdOf(cfg *config.Config) string {
+	if !cfg.Sink.Unchosen() {
 		return ""
 	}
 	dir, err := userdir.Open(cfg.WAB.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return s.MissingType()
-	} else if err != nil {
-		return ""
+		return inventory.Hold(cfg, inventory.NewDirectory)
 	}
-	defer dir.Close()              // read-only
-	codec, _ := codecFor(dir, cfg) // without their keys, encrypted records count as waiting
-	return inventory.Hold(dir, codec, cfg, s, func() bool { return inventory.LogHasRecords(dir, codec) })
+	if err != nil {
+		return inventory.Hold(cfg, inventory.OnlyDefaultFile)
+	}
+	defer dir.Close() // read-only
+	return inventory.Hold(cfg, inventory.ReadPast(dir, nil))
 }
 
 func previewLines(cfg *config.Config) (lines []string, err error) {

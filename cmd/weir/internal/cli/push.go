@@ -127,7 +127,7 @@ func push(ctx context.Context, s streams, o pushOptions) error {
 	if o.hex {
 		return pushHex(s, in, tier)
 	}
-	client, err := o.connect(ctx, o.timeout, s.err)
+	client, err := o.connect(ctx, o.timeout)
 	if err != nil {
 		return err
 	}
@@ -350,7 +350,7 @@ func newHealth(s streams) *cobra.Command {
 	at.flags(cmd)
 	timeout := cmd.Flags().Duration("timeout", 5*time.Second, "how long to wait for a reply")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c, err := at.connect(cmd.Context(), *timeout, s.err)
+		c, err := at.connect(cmd.Context(), *timeout)
 		if err != nil {
 			return err
 		}

@@ -61,7 +61,8 @@ func newReplay(s streams) *cobra.Command {
 			"data directory, so it must run as weir's user or root, and works while the daemon is running or " +
 			"stopped. It slows down while the daemon's own delivery is behind, and warns if records stored before " +
 			"--since were delivered later. With --id, it sends single events instead. Exits with status 1 if any " +
-			"part of the range, or any of those events, was not replayed.",
+			"part of the range, or any of those events, was not replayed, or if it leaves out undelivered records " +
+			"that no running daemon will deliver.",
 		Example: `  weir replay --config weir.toml --since 2h --dry-run
   weir replay --config weir.toml --since "yesterday 22:00" --until 06:00 --sink orders
   weir replay --config weir.toml --since all --to warehouse.toml
@@ -84,8 +85,8 @@ func newReplay(s streams) *cobra.Command {
 	flags.StringSliceVar(&f.unrouted, "include-unrouted", nil, "also send the records that are skipped because "+
 		"the routes have changed, or with =SOURCE only those of that source")
 	flags.Lookup("include-unrouted").NoOptDefVal = replay.AllSources
-	flags.BoolVar(&f.strict, "strict", false, "also exit with status 1 if an undelivered record in the range is "+
-		"skipped or left out")
+	flags.BoolVar(&f.strict, "strict", false, "also exit with status 1 if it leaves out a record that the running "+
+		"daemon has yet to deliver")
 	flags.IntVar(&f.rate, "rate", 0, "most records to send per second (default: drain.rate_limit)")
 	flags.Float64Var(&f.requestRate, "request-rate", 0,
 		"most requests to send per second, such as 5 or 0.5 (default: drain.request_rate_limit)")
@@ -236,8 +237,10 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if err != nil {
 		return err
 	}
-	if f.undelivered || f.strict && !o.OnlyDelivered {
-		plan.AddAbsent(isListening(adminSocket(cfg)))
+	daemonRuns := isListening(adminSocket(cfg))
+	needsAll := f.undelivered || f.strict || !daemonRuns
+	if needsAll && !o.OnlyDelivered {
+		plan.AddAbsent(daemonRuns)
 	}
 	debug.SetMemoryLimit(replayMemoryLimit + int64(plan.Letters())*replayMemoryPerLetter)
 	f.printPlan(s.err, plan, to, o)
@@ -262,9 +265,8 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	if o.Resume == nil {
 		result.Problems = append(result.Problems, f.eventsLeftOut(plan)...)
 	}
-	if f.strict && plan.OmitsUndelivered() {
-		result.Problems = append(result.Problems, "undelivered records were skipped or left out (--strict): "+
-			"repeat the command with the flag that is named above")
+	if problem := f.describeOmitted(plan, daemonRuns); problem != "" {
+		result.Problems = append(result.Problems, problem)
 	}
 	return f.printResult(s, plan, result, o, earlier, next)
 }

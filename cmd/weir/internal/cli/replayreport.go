@@ -128,6 +128,24 @@ func (f *replayFlags) printResult(s streams, plan *replay.Plan, r replay.Result,
 	return command.ErrSilent
 }
 
+// describeOmitted returns the problem if undelivered records were left out that make the replay fail, or else "".
+func (f *replayFlags) describeOmitted(plan *replay.Plan, daemonRuns bool) string {
+	const remedy = "repeat the command with the flag that is named above"
+	omitted := units.Count(plan.OmittedUndelivered(), "undelivered record")
+	switch {
+	case plan.OmittedUndelivered() == 0:
+		return ""
+	case f.strict:
+		return "it left out " + omitted + " (--strict): " + remedy
+	case !daemonRuns:
+		return "it left out " + omitted + ", and no daemon is running on this data directory: start weir, or " + remedy
+	case plan.Undelivered.Dead > 0:
+		return "it left out " + units.Count(plan.Undelivered.Dead, "dead letter") + ", which the daemon does not " +
+			"retry: use weir deadletter requeue or drop, or " + remedy
+	}
+	return ""
+}
+
 func printUndelivered(w io.Writer, u replay.Undelivered) {
 	var parts []string
 	if u.Waiting > 0 {

@@ -82,7 +82,7 @@ func TestNoRecordOvertakesUntilTheOperatorSetsItAside(t *testing.T) {
 				t.Errorf("for another id: %s", &errOut)
 			}
 			output(t, "drain", "set-aside", short)
-			output(t, "drain", "wait")
+			wantOutput(t, 1, "except 1", "drain", "wait")
 			if !slices.Equal(got(), []string{"a", "b", "c", "d"}) {
 				t.Errorf("delivered %q", got())
 			}
@@ -93,9 +93,7 @@ func TestNoRecordOvertakesUntilTheOperatorSetsItAside(t *testing.T) {
 
 func TestParkedRecordsAreToldFromFinalOnes(t *testing.T) {
 	pickyDaemon(t, "", "raw", "bad\n")
-	if text := output(t, "drain", "wait"); !strings.Contains(text, "except 1 parked record") {
-		t.Errorf("weir drain wait: %s", text)
-	}
+	wantOutput(t, 1, "except 1 parked record", "drain", "wait")
 	st := status(t)
 	if dead := st.DeadLetters; dead.Parked != 1 || dead.Final != 0 || st.Shards[0].Drain.Final != 0 ||
 		st.Answers.Delivered.Text != "1 record is parked." {
@@ -116,11 +114,9 @@ func TestParkedRecordsAreToldFromFinalOnes(t *testing.T) {
 
 func TestADeadLetterHidesNoLossFromDrainWait(t *testing.T) {
 	pickyDaemon(t, "", "raw", "bad\n")
-	output(t, "drain", "wait")
+	wantOutput(t, 1, "except 1", "drain", "wait")
 	output(t, "drain", "pause")
 	pushLines(t, "lost\n")
 	output(t, "drain", "discard", "--yes")
-	if text := output(t, "drain", "wait"); !strings.Contains(text, "records were given up") {
-		t.Errorf("weir drain wait: %s", text)
-	}
+	wantOutput(t, 1, "records were given up", "drain", "wait")
 }

@@ -71,7 +71,7 @@ var nextActions = map[sinks.Verdict]string{
 }
 
 func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink, text string, anyAnswer bool) error {
-	if reason := holdOf(cfg, to); reason != "" {
+	if reason := holdOf(cfg); reason != "" {
 		return fmt.Errorf("nothing was sent, because weir would hold delivery. %s", reason)
 	}
 	ctx, stop := command.UntilSignal(ctx)

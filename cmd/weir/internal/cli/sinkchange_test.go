@@ -40,7 +40,7 @@ func newTwoSinks(t *testing.T) *twoSinks {
 		s.push(`{"key":"other"}`) // a record becomes a dead letter only while the endpoint accepts others
 		return s.status().Sinks[0].Balance.Dead == 1
 	})
-	output(t, "drain", "wait")
+	awaitIdle(t)
 	stop()
 	return s
 }

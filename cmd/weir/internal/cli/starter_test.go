@@ -73,7 +73,6 @@ func TestWarningsFailOnlyAStrictCheck(t *testing.T) {
 	t.Chdir(t.TempDir())
 	const http = "type = 'http'\n[sink.http]\nurl = 'http://127.0.0.1:1/'\n"
 	for text, want := range map[string]string{
-		"[sink.http]\nurl = 'http://127.0.0.1:1/'":                             "sink.type: is not set",
 		"[sink]\n" + http + "[sink.kafka]\ntopic = 'a'":                        "has no effect",
 		"[sink]\n" + http + "headers = { Authorization = 'hunter2 ${TOKEN}' }": ":5: sink.http.headers: contains ${TOKEN}",
 		"[[sink]]\n" + http + "headers = { A = 'x${hunter2}' }":                "header_env",

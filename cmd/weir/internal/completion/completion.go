@@ -1,19 +1,21 @@
 // Package completion is the one rule for whether delivery is complete. weir drain wait applies it to a status. The
 // daemon applies it at shutdown, for the last log line and fail_if_undelivered.
 //
-//	what is left                                 lenient    at exit    strict
+//	what is left                                 plain      at exit    strict
 //	a backlog, or records that were not tried    Pending    Pending    Pending
 //	rows of an outbox, or an unreachable one     Pending    Complete   Pending
 //	a backlog in the bucket that weir can adopt  Pending    Complete   Pending
 //	one that another weir holds                  Complete   Complete   Pending
 //	one that this weir cannot adopt              Complete   Complete   Failed
 //	records that need a missing key              Pending    Pending    Pending
-//	parked records, unfinished lines             Complete   Pending    Pending
+//	parked records                               Failed     Pending    Pending
+//	unfinished lines                             Complete   Pending    Pending
 //	unknown, because the WAL is stalled          Complete   Pending    Pending
-//	dead letters, unreadable files or segments   Complete   Failed     Failed
-//	a loss that no operator has acknowledged     Complete   Failed     Failed
+//	dead letters, or unreadable segments         Failed     Failed     Failed
+//	a loss that no operator has acknowledged     Failed     Failed     Failed
+//	the same, if it was a deliberate discard     Failed     Complete   Failed
+//	unreadable tailed files                      Complete   Failed     Failed
 //	unknown, because a source does not answer    Complete   Failed     Failed
-//	what an operator or an endpoint discarded    Complete   Complete   Failed
 package completion
 
 import (
@@ -55,15 +57,27 @@ type Rest struct {
 	UnreadableSegments int
 	ItemsDiscarded     uint64   // by the endpoints, since startup
 	Losses             []string // see Losses
+	// HasLostItems means that no operator has acknowledged the items that an endpoint has discarded.
+	HasLostItems bool
 	// Unknown means that the figures of a source, or at exit those of the quarantine, are out of date.
 	Unknown bool
 }
 
-// Lenient is the verdict of weir drain wait without --strict. It is never Failed.
-func (r Rest) Lenient() Verdict {
+// HasBacklog reports whether records wait that weir has yet to try, or is at work on.
+func (r Rest) HasBacklog() bool {
 	waiting := r.Backlog > 0 || r.Requeued > 0 || r.UnreadBytes > 0 || r.HasRows
-	if waiting || r.MissingKeys > 0 || r.Busy {
+	return waiting || r.MissingKeys > 0 || r.Busy
+}
+
+// Plain is the verdict of weir drain wait without --strict. It waits only for the backlog.
+func (r Rest) Plain() Verdict {
+	isKept := r.Parked > 0 || r.Dead > 0 || r.UnreadableSegments > 0
+	isLost := len(r.Losses) > 0 || r.HasLostItems
+	switch {
+	case r.HasBacklog():
 		return Pending
+	case isKept || isLost:
+		return Failed
 	}
 	return Complete
 }
@@ -71,10 +85,10 @@ func (r Rest) Lenient() Verdict {
 // Strict is Complete only if everything has arrived.
 func (r Rest) Strict() Verdict {
 	mayStillArrive := r.Parked > 0 || r.UnfinishedLines > 0 || r.CannotStore || r.HeldBacklogs > 0
-	refused := r.Dead > 0 || r.ItemsDiscarded > 0
+	refused := r.Dead > 0 || r.ItemsDiscarded > 0 || r.HasLostItems
 	unreadable := r.UnreadablePaths > 0 || r.UnreadableSegments > 0 || r.UnclaimedBacklogs > 0
 	switch {
-	case r.Lenient() == Pending || mayStillArrive:
+	case r.HasBacklog() || mayStillArrive:
 		return Pending
 	case refused || unreadable || len(r.Losses) > 0 || r.Unknown:
 		return Failed
@@ -86,6 +100,7 @@ func (r Rest) Strict() Verdict {
 // an endpoint that drops items has accepted their records.
 func (r Rest) AtExit() Verdict {
 	r.ItemsDiscarded = 0
+	r.HasLostItems = false
 	r.Losses = slices.DeleteFunc(slices.Clone(r.Losses), func(name string) bool { return name == "discarded" })
 	return r.Strict()
 }
@@ -114,13 +129,14 @@ func (r *Rest) AddOutbox(o outboxsource.Rest) {
 func Losses(conditions []admin.Condition) (names []string) {
 	for _, c := range conditions {
 		hitNoRecord := c.Name == "damage" && c.Sink == ""
-		hasOwnCount := c.Name == "items_discarded"
-		if c.Loss && !hitNoRecord && !hasOwnCount && !slices.Contains(names, c.Name) {
+		if c.Loss && !hitNoRecord && !isLossOfItems(c) && !slices.Contains(names, c.Name) {
 			names = append(names, c.Name)
 		}
 	}
 	return names
 }
+
+func isLossOfItems(c admin.Condition) bool { return c.Name == "items_discarded" }
 
 // Of returns what a status shows to be left.
 func Of(st *admin.Status) Rest {
@@ -129,7 +145,7 @@ func Of(st *admin.Status) Rest {
 		Backlog: st.BacklogRecords, MissingKeys: len(st.MissingKeys),
 		UnreadBytes: files.WaitingBytes, UnfinishedLines: files.UnfinishedLines, UnreadablePaths: files.UnreadablePaths,
 		UnreadableSegments: st.Quarantine.Unreadable, ItemsDiscarded: st.ItemsDiscarded(),
-		Losses: Losses(st.Conditions),
+		Losses: Losses(st.Conditions), HasLostItems: slices.ContainsFunc(st.Conditions, isLossOfItems),
 	}
 	r.AddQueue(st.DeadLetters, false)
 	for _, removed := range st.RemovedSinks {

@@ -137,12 +137,14 @@ func (c *Config) Declare(s *setting.Set) {
 	general.Time("shutdown_timeout", &c.ShutdownTimeout, 10*time.Second,
 		"Maximum time for a graceful shutdown, from SIGTERM to exit. In-flight deliveries get half of it to "+
 			"finish.").AtLeast(time.Second).Reloads()
-	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 0, "On SIGTERM, stop accepting records, read tailed "+
-		"files to their end, and deliver the backlog for at most this long. This adds to shutdown_timeout. 0: leave "+
-		"the backlog for the next start. With [handoff], the default is 3s.").Reloads()
-	general.Bool("fail_if_undelivered", &c.FailIfUndelivered, "Exit with status 1 if records, dead letters or "+
-		"unread lines of tailed files are left at shutdown, or if a loss is not acknowledged. Records that "+
-		"an operator discarded do not count.").Reloads()
+	general.Time("deliver_before_exit", &c.DeliverBeforeExit, 5*time.Second, "On SIGTERM, stop accepting records, and "+
+		"deliver the backlog for at most this long. This adds to shutdown_timeout. Unless it is set, weir does not wait "+
+		"for an endpoint that is down, nor, on a lasting disk, for a backlog that cannot finish in time. 0: leave the "+
+		"backlog for the next start.").Reloads()
+	general.Bool("fail_if_undelivered", &c.FailIfUndelivered, "true: exit with status 1 if records, dead letters or "+
+		"unread lines of tailed files are left at shutdown, or if a loss is not acknowledged. false: never do so. "+
+		"Unless it is set, weir exits with status 1 if it leaves records on a disk that it knows to be temporary, or "+
+		"after an incomplete hand-off.").Reloads()
 	general.Text("hostname", &c.Hostname, "", "The host name that weir delivers with its records and pushed "+
 		"metrics. Empty: the name of the machine or pod.")
 
@@ -249,6 +251,9 @@ func (w *WAB) CodecWith(keys [][]byte) (*segment.Codec, error) {
 	return segment.NewCodec(w.Compression == "zstd", keys...)
 }
 
+// Encrypts reports whether the configuration names a source of keys.
+func (w *WAB) Encrypts() bool { return w.Key.Set() || len(w.KeyCommand) > 0 }
+
 // Keys reads the current keys.
 func (w *WAB) Keys() ([][]byte, error) {
 	text, err := w.keyText()
@@ -324,7 +329,7 @@ func (c *Config) Check(l *setting.Loader) {
 	}
 	l.Join(c.Socket.Check())
 	l.Join(c.Drain.Check())
-	c.Admin.Check(l)
+	c.checkAdmin(l)
 	if u, err := url.Parse(c.OTLP); c.OTLP != "" {
 		l.If(err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https", "admin.otlp_url",
 			"is not a URL like http://127.0.0.1:4318/v1/metrics")
@@ -347,6 +352,7 @@ func (c *Config) Check(l *setting.Loader) {
 	c.sinkTimeoutGiven = l.Origin("drain.sink_timeout") != ""
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
+	c.checkDefaultSink(l)
 	c.checkHandoff(l)
 	c.checkOutboxSinks(l)
 }

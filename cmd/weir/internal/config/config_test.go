@@ -191,7 +191,7 @@ func TestAddressChoosesTheSink(t *testing.T) {
 			flags: map[string]string{"sink-url": "http://h/in"}, file: "[sink]\ntype = \"discard\"\n",
 			want: "has no address",
 		},
-		{file: "[sink.http]\nurl = \"http://h/in\"\n", want: "file"}, // with a warning
+		{file: "[sink.http]\nurl = \"http://h/in\"\n", want: "http"},
 		{file: "[sink.http]\nurl = \"http://h/in\"\n", env: []string{"WEIR_SINK=file"}, want: "file"},
 		{want: "file"},
 	} {

@@ -17,10 +17,7 @@ import (
 )
 
 const (
-	// handoffDeliverBeforeExit is the default of deliver_before_exit with a hand-off. A healthy endpoint then gets
-	// the last records directly, and in their order.
-	handoffDeliverBeforeExit = 3 * time.Second
-	maxHandoffURLBytes       = 2048
+	maxHandoffURLBytes = 2048
 	// maxHandoffPrefixBytes leaves room for the names of a backlog and an object within S3's limit of 1024 bytes.
 	maxHandoffPrefixBytes = 512
 
@@ -103,7 +100,7 @@ func (b HandoffBucket) Target() string {
 	return strings.TrimSpace(setting.SafeAddress(b.Endpoint) + " s3://" + b.Name + "/" + b.Prefix)
 }
 
-// checkHandoff validates [handoff] against the sinks, and sets the defaults that follow from it.
+// checkHandoff validates [handoff] against the sinks.
 func (c *Config) checkHandoff(l *setting.Loader) {
 	if l.Origin("handoff.url") == "" { // An empty value turns it off on purpose.
 		l.Unused("handoff", "handoff.url", "without handoff.url: set that too, or remove the section")
@@ -115,23 +112,16 @@ func (c *Config) checkHandoff(l *setting.Loader) {
 		"full build, or deliver through a hub")
 	_, err := c.Handoff.Bucket()
 	l.If(err != nil, "handoff.url", "%w", err)
-	if l.Origin("deliver_before_exit") == "" {
-		c.DeliverBeforeExit = handoffDeliverBeforeExit
-	}
 	loaders := l.Parts("sink")
 	if len(loaders) == 0 {
 		loaders = []*setting.Loader{l}
 	}
 	for i, s := range c.AllSinks() {
-		// A sink that nobody has chosen may still come from the daemon's flags, so it only gets a hint.
-		isLocal := slices.Contains([]string{"file", "discard"}, s.Type) && !s.Unchosen()
+		isLocal := slices.Contains([]string{"file", "discard"}, s.Type) && !s.Unchosen() // That has its own error.
 		loaders[i].If(isLocal, "sink.type", "is %q, which cannot be used with [handoff], because the records of other "+
 			"weirs would end on this machine: choose a sink that delivers elsewhere, or remove handoff.url", s.Type)
 	}
 }
-
-// HandsOff reports whether the records of s are copied to the bucket, and other weirs' records adopted for s.
-func (c *Config) HandsOff(s *Sink) bool { return c.Handoff.IsOn() && !s.Unchosen() }
 
 // adoptedPrefix and the name of a sink make the source of the records that were adopted for that sink. No configured
 // source can have such a name.
@@ -145,13 +135,10 @@ func (s *Sink) AdoptedRoute() Route {
 // IsAdopted reports whether the records of r are copies of those in the hand-off's bucket.
 func (r Route) IsAdopted() bool { return strings.HasPrefix(r.Source, adoptedPrefix) }
 
-// handoffHints warns of a sink that takes no part, and of a linger that makes records wait long enough to be copied.
+// handoffHints warns of a linger that makes records wait long enough to be copied.
 func (c *Config) handoffHints(s *Sink) []string {
-	if c.Handoff.IsOn() && !c.HandsOff(s) {
-		return []string{"[handoff] has no effect, because no sink is chosen: set sink.type or --sink-url"}
-	}
 	linger := c.DrainOf(s).Linger
-	if !c.HandsOff(s) || linger < c.Handoff.Interval {
+	if !c.Handoff.IsOn() || linger < c.Handoff.Interval {
 		return nil
 	}
 	return []string{fmt.Sprintf("%s is %s, and handoff.interval is %s, so weir uploads records to the hand-off's bucket "+

@@ -3,7 +3,6 @@ package config
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/s3sink"
@@ -58,19 +57,6 @@ func loadWithHandoff(t *testing.T, text string) (Config, error) {
 	return Load(setting.Source{Env: []string{"WEIR_HANDOFF_URL=s3://backlogs/orders", "WEIR_CONFIG_TEXT=" + text}})
 }
 
-func TestOnlyAHandoffChangesTheDefaultOfDeliverBeforeExit(t *testing.T) {
-	for text, want := range map[string]time.Duration{"": 3 * time.Second, "deliver_before_exit = \"0s\"\n": 0} {
-		c, err := loadWithHandoff(t, text+handoffSink)
-		if err != nil || c.DeliverBeforeExit != want {
-			t.Errorf("%q: got %v and %v, want %v", text, c.DeliverBeforeExit, err, want)
-		}
-	}
-	c, err := Load(setting.Source{})
-	if err != nil || c.DeliverBeforeExit != 0 {
-		t.Errorf("without a hand-off: got %v and %v", c.DeliverBeforeExit, err)
-	}
-}
-
 func TestHandoffRefusesSinksThatEndOnThisMachine(t *testing.T) {
 	for _, text := range []string{
 		"[sink]\ntype = \"file\"\n",
@@ -81,17 +67,6 @@ func TestHandoffRefusesSinksThatEndOnThisMachine(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "cannot be used with [handoff]") {
 			t.Errorf("%q: got %v", text, err)
 		}
-	}
-}
-
-func TestHandoffLeavesOutASinkThatNobodyHasChosen(t *testing.T) {
-	c, err := loadWithHandoff(t, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	hints := strings.Join(c.Hints(&c.Sink), "\n")
-	if c.HandsOff(&c.Sink) || !strings.Contains(hints, "no sink is chosen") {
-		t.Errorf("the default sink takes part, or lacks the hint: %q", hints)
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 func (c *Config) Hints(s *Sink) (all []string) {
 	all = append(c.freshFirstHints(s), c.timeoutHints(s)...)
 	all = append(all, c.handoffHints(s)...)
-	all = append(all, c.outboxHints(s)...)
 	all = append(all, s.givenURL().Warnings...)
 	if drain := c.DrainOf(s); drain.TryOnArrival && (drain.OrderKey == "" || !s.oneByOne()) {
 		all = append(all, s.drainKey("try_on_arrival")+" has no effect: it needs order_key, and an HTTP sink with the "+

@@ -34,16 +34,6 @@ func outboxReader(name string, o *outboxsource.Options) Reader {
 	return r
 }
 
-// outboxHints warns of the default sink, whose file is on a disk that the users of an outbox often do not keep.
-func (c *Config) outboxHints(s *Sink) []string {
-	isOutboxOfSink := func(in Source) bool { return in.outbox() != nil && s.selects(in.Name) }
-	if !s.Unchosen() || !slices.ContainsFunc(c.AllSources(), isOutboxOfSink) {
-		return nil
-	}
-	return []string{"no sink is chosen, so the rows of the outbox count as delivered once they are in " + DefaultFile +
-		" in the data directory: set sink.type or --sink-url"}
-}
-
 // Outboxes returns the names of the outbox sources.
 func (c *Config) Outboxes() (names []string) {
 	for _, in := range c.AllSources() {

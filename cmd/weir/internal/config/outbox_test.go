@@ -17,6 +17,9 @@ func loadOutbox(t *testing.T, text string, env ...string) (Config, error) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	if !strings.Contains(text, "[[sink]]") {
+		env = append(env, "WEIR_SINK=discard")
+	}
 	return Load(setting.Source{File: file, Env: env})
 }
 
@@ -42,20 +45,6 @@ func TestWhatAnOutboxRefuses(t *testing.T) {
 		got := fmt.Sprint(err)
 		if (err == nil) != (want == "") || !strings.Contains(got, want) || strings.Contains(got, "hush") {
 			t.Errorf("%s\ngot %v, want %q", text, err, want)
-		}
-	}
-}
-
-func TestAnOutboxWithoutAChosenSinkGetsAHint(t *testing.T) {
-	const outbox = "[source.outbox]\nurl = 'postgres://weir@db/app'\ndone = 'delete'\n"
-	for text, want := range map[string]bool{outbox: true, outbox + "[sink]\ntype = 'discard'": false, "": false} {
-		c, err := loadOutbox(t, text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		hints := c.Hints(c.AllSinks()[0])
-		if strings.Contains(fmt.Sprint(hints), "rows of the outbox") != want {
-			t.Errorf("%s\nhas the hints %q", text, hints)
 		}
 	}
 }

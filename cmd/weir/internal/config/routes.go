@@ -182,7 +182,7 @@ func (c *Config) Routes() []Route {
 		routes = append(routes, c.RoutesOf(&in)...)
 	}
 	for _, s := range c.AllSinks() {
-		if c.HandsOff(s) {
+		if c.Handoff.IsOn() {
 			routes = append(routes, s.AdoptedRoute())
 		}
 		for _, name := range s.Source {

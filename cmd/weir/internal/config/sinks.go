@@ -170,10 +170,11 @@ type Sink struct {
 	MaxBacklogBytes int64
 	WhenFull        string
 	drain           sinkDrain
-	choice          choice
 	byType          map[string]openable
 
 	addedFieldsGiven bool // sink.http.added_fields is set
+	// unchosen is true if no setting says where the records go.
+	unchosen bool
 	// isTypeUnknown is true if a URL was to select the type, and could not. The default type then does not apply.
 	isTypeUnknown bool
 }
@@ -294,7 +295,7 @@ func (s *Sink) Declare(set *setting.Set) {
 	section.Text("name", &s.Name, "",
 		"Name of a [[sink]]: up to 32 lowercase letters, digits, - and _. Empty: its type.")
 	section.Choice("type", &s.Type, "Type of sink: "+strings.Join(types, ", ")+
-		". discard keeps no records. Unless it is set, the scheme of --sink-url selects it.",
+		". discard keeps no records. Unless it is set, the address of the sink selects it.",
 		types...).Short("sink", "WEIR_SINK")
 	section.Texts("source", &s.Source, nil, "The sources that a [[sink]] receives: socket, http, otlp, file, or the "+
 		"name of a [[source]]. Empty: all.")
@@ -356,6 +357,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		l.If(c.Sink.Name != "", "sink.name",
 			"requires [[sink]]: replace [sink] with [[sink]], or remove the name")
 		c.Sink.Name = DefaultName
+		c.Sink.selectType(l)
 		c.Sink.check(l, c.WAB.Dir)
 		c.Sink.checkLimit(l, c.WAB.MaxBytes)
 		c.checkDrain(l, &c.Sink)
@@ -377,6 +379,8 @@ func (c *Config) checkSinks(l *setting.Loader) {
 	taken := map[string]bool{}
 	for i, part := range l.Parts("sink") {
 		s := &c.Sinks[i]
+		s.selectType(part)
+		part.If(s.Unchosen(), "sink.type", "is not set, and this [[sink]] has no address that selects it: set one of them")
 		s.Name = cmp.Or(s.Name, s.Type)
 		part.If(!validName(s.Name), "sink.name", "%q must be at most 32 lowercase letters, digits, - or _", s.Name)
 		part.If(taken[s.Name], "sink.name", "%q is already used by another sink: give each a unique name", s.Name)
@@ -395,7 +399,6 @@ func validName(name string) bool {
 
 // check validates the options of the selected type.
 func (s *Sink) check(l *setting.Loader, dataDir string) {
-	s.choice = readChoice(l)
 	s.addedFieldsGiven = l.Origin("sink.http.added_fields") != ""
 	for _, t := range sinkTypes {
 		o := s.byType[t.name]
@@ -410,13 +413,6 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 			l.If(t.excludedBy != "", "sink.type", "%q was left out of this "+
 				"build of weir (build tag %s): use the full build, or deliver through a hub", t.name, t.excludedBy)
 			s.checkOptions(l, t)
-			continue
-		}
-		// Without a type the records would silently go elsewhere.
-		hasDefaultType := l.Origin("sink.type") == "" && !s.isTypeUnknown
-		if origin := l.SectionOrigin("sink." + t.name); origin != "" && hasDefaultType {
-			l.Warn(origin, "sink.type", fmt.Sprintf("is not set, so it defaults to the %s sink: set it to %q",
-				s.Type, t.name))
 		}
 	}
 }

@@ -3,68 +3,25 @@ package daemon
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/completion"
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
-	"github.com/weir-agent/weir/engine"
 	"github.com/weir-agent/weir/engine/account"
 )
 
-// ErrUndelivered is the error of Run if fail_if_undelivered is set and something is left. The last line of the log
-// output has the counts.
+// ErrUndelivered is the error of Run if a stop leaves something that fail_if_undelivered does not allow. The last line
+// of the log output has the counts.
 var ErrUndelivered = errors.New("not everything was delivered")
-
-const (
-	// exitPollInterval is how often deliverRest looks whether it is done.
-	exitPollInterval = 20 * time.Millisecond
-	// deliverRest ends the drains' pauses every exitRetryInterval, and at least exitRetries times.
-	exitRetryInterval = time.Second
-	exitRetries       = 4
-)
-
-// deliverRest waits until the tailed files are read and the sinks that are not paused have everything, or until the
-// deadline. No other records arrive any more.
-func (sd *shutdown) deliverRest(deadline, exit time.Time) {
-	sd.log.Info("delivering before exit", "records", sd.remaining().records(), "for_at_most",
-		time.Until(deadline).Round(time.Second))
-	sd.outside.notifyState(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", time.Until(exit).Microseconds()))
-	for _, v := range sd.sinks.deliveries {
-		v.Flush()
-	}
-	interval := min(exitRetryInterval, time.Until(deadline)/exitRetries)
-	var retryAt time.Time
-	for now := time.Now(); now.Before(deadline) && sd.hasWork(); now = time.Now() {
-		if !now.Before(retryAt) { // a hold or a backoff may be longer than the time that is left
-			for _, v := range sd.sinks.deliveries {
-				v.RetryNow()
-			}
-			retryAt = now.Add(interval)
-		}
-		time.Sleep(exitPollInterval)
-	}
-}
 
 // awaitFiles waits until the tailed files are read, or until the deadline.
 func (sd *shutdown) awaitFiles(deadline time.Time) {
 	for sd.inputs.sources.ReadsFiles() && time.Now().Before(deadline) {
 		time.Sleep(exitPollInterval)
 	}
-}
-
-// hasWork asks the deliveries last, because all other records go to them.
-func (sd *shutdown) hasWork() bool {
-	if sd.inputs.sources.ReadsFiles() || !sd.storage.engine.HasReclaimed() {
-		return true
-	}
-	handsOver := func(q engine.RemovedQueue) bool { return q.Undelivered().HasWork() && len(sd.sinks.holds) == 0 }
-	return slices.ContainsFunc(sd.sinks.removed, handsOver) ||
-		slices.ContainsFunc(sd.sinks.deliveries, sd.hasOriginalsToSend)
 }
 
 // hasOriginalsToSend is like delivery.hasWork, without the copies.
@@ -90,15 +47,24 @@ type remains struct {
 	handedOff handedOff
 }
 
-// any leaves out the records that a complete hand-off has copied, because another weir will deliver them.
-func (r remains) any() bool {
+// any reports whether anything is left or lost.
+func (r remains) any() bool { return r.withoutHandedOff().AtExit() != completion.Complete }
+
+// withoutHandedOff leaves out the records that a complete hand-off has copied, because another weir will deliver them.
+func (r remains) withoutHandedOff() remains {
 	if r.handedOff.isComplete {
 		r.Backlog = 0
 		r.Parked = r.ofRemoved.Parked
 		r.Requeued = r.ofRemoved.Requeued
 		r.Dead = r.ofRemoved.Dead
 	}
-	return r.AtExit() != completion.Complete
+	return r
+}
+
+// hasOnlyCopy reports whether a record would be lost with the data directory.
+func (r remains) hasOnlyCopy() bool {
+	r = r.withoutHandedOff()
+	return r.records() > 0 || r.Dead > 0 || r.UnreadableSegments > 0 || r.MissingKeys > 0
 }
 
 func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
@@ -137,8 +103,29 @@ func (sd *shutdown) remaining() (r remains) {
 	return r
 }
 
+// whyFailed returns the reason and the remedy if what is left must fail the exit, or else "".
+func (sd *shutdown) whyFailed(r remains) string {
+	const toAccept = ". To exit with status 0 all the same, set fail_if_undelivered = false"
+	cfg := sd.settings.config()
+	switch {
+	case cfg.FailIfUndelivered && r.any():
+		return "fail_if_undelivered is set, and something is left or lost. Start weir again, and see weir status"
+	case cfg.IsSet("fail_if_undelivered"):
+		return ""
+	case r.handedOff.isIncomplete():
+		return "the hand-off is incomplete. Keep the data directory, and start weir on it again" + toAccept
+	case sd.storage.isTemporary && r.hasOnlyCopy():
+		return "records are left on a temporary disk. Start weir on the data directory again before it is deleted, or " +
+			"copy it to a lasting disk" + toAccept
+	}
+	return ""
+}
+
 // logStopped writes the daemon's last line.
 func (sd *shutdown) logStopped(r remains) {
+	if why := sd.whyFailed(r); why != "" {
+		sd.unlimited.Error("not everything was delivered", "why", why)
+	}
 	attrs := []any{"records_remaining", r.records(), "dead_letters", r.Dead}
 	addIfAny := func(key string, n int64) {
 		if n > 0 {
@@ -161,11 +148,11 @@ func (sd *shutdown) logStopped(r remains) {
 		attrs = append(attrs, "counts_incomplete", true)
 	}
 	level := slog.LevelInfo
-	lacksCopies := r.handedOff.isOn && !r.handedOff.isComplete
-	switch cfg := sd.settings.config(); {
-	case r.any() && (cfg.FailIfUndelivered || lacksCopies):
+	cfg := sd.settings.config()
+	switch {
+	case sd.whyFailed(r) != "", r.handedOff.isIncomplete():
 		level = slog.LevelError
-	case r.any() && cfg.DeliverBeforeExit > 0, len(r.Losses) > 0:
+	case r.any() && effortOf(&cfg, sd.storage.isTemporary) != quick && cfg.DeliverBeforeExit > 0, len(r.Losses) > 0:
 		level = slog.LevelWarn
 	}
 	sd.unlimited.Log(context.Background(), level, "stopped", attrs...)

@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/test/launchtest"
@@ -57,6 +56,9 @@ func (r *exitRig) answer(status int) int {
 	return r.requests
 }
 
+// unset is the value for a setting that startExitRig is to leave at its default.
+const unset = "(unset)"
+
 // startExitRig takes settings as keys and values in turn.
 func startExitRig(t *testing.T, status int, header http.Header, settings ...string) *exitRig {
 	r := &exitRig{t: t, status: status, header: header, ended: make(chan error, 1)}
@@ -70,6 +72,7 @@ func startExitRig(t *testing.T, status int, header http.Header, settings ...stri
 	for i := 0; i < len(settings); i += 2 {
 		flags[settings[i]] = settings[i+1]
 	}
+	maps.DeleteFunc(flags, func(_, value string) bool { return value == unset })
 	cfg, err := config.Load(setting.Source{Flags: flags})
 	if err != nil {
 		t.Fatal(err)
@@ -86,10 +89,7 @@ func startExitRig(t *testing.T, status int, header http.Header, settings ...stri
 
 // pushUntilPause stores a record, and waits until the drain has begun a pause.
 func (r *exitRig) pushUntilPause() {
-	ticket, err := r.daemon.storage.engine.Writable()[0].Append(weir.Durable, []byte(`{"n":1}`))
-	if err := errors.Join(err, ticket.Wait()); err != nil {
-		r.t.Fatal(err)
-	}
+	r.push(`{"n":1}`)
 	launchtest.Until(r.t, "a pause", func() bool {
 		return r.daemon.sinks.deliveries[0].Stats().Shards[0].NextAttempt.After(time.Now())
 	})
@@ -160,10 +160,7 @@ func TestDeliverBeforeExitReadsTailedFiles(t *testing.T) {
 
 func TestHostnameReplacesTheMachinesName(t *testing.T) {
 	r := startExitRig(t, http.StatusOK, nil, "hostname", "node-7", "sink.http.preset", "loki", "sink.http.format", "")
-	ticket, err := r.daemon.storage.engine.Writable()[0].Append(weir.Durable, []byte("line"))
-	if err := errors.Join(err, ticket.Wait()); err != nil {
-		t.Fatal(err)
-	}
+	r.push("line")
 	if line, err := r.exit(); err != nil || !strings.Contains(r.accepted.String(), `"host":"node-7"`) {
 		t.Errorf("delivered %q: %v: %s", r.accepted.String(), err, line)
 	}

@@ -35,16 +35,14 @@ type handoffPart struct {
 
 // open must be called before the engine runs.
 func (p *handoffPart) open(cfg *config.Config) error {
-	var sinks []handoff.Sink
-	for i, s := range cfg.AllSinks() {
-		if cfg.HandsOff(s) {
+	if cfg.Handoff.IsOn() {
+		var sinks []handoff.Sink
+		for i, s := range cfg.AllSinks() {
 			sinks = append(sinks, handoff.Sink{
 				ID: handoff.SinkID{Name: s.Name, Type: s.Type}, Delivery: p.sinks.deliveries[i].Delivery,
 				Sources: p.ownSources(cfg, s), Adopted: record.Source(p.storage.routes.Of(s.AdoptedRoute())),
 			})
 		}
-	}
-	if len(sinks) > 0 {
 		if err := p.connect(cfg, sinks); err != nil {
 			return err
 		}
@@ -152,6 +150,8 @@ type handedOff struct {
 	// isComplete is true if the bucket has every record that waits for a configured sink.
 	isComplete bool
 }
+
+func (h handedOff) isIncomplete() bool { return h.isOn && !h.isComplete }
 
 // stop copies what the drains have left. limit must have a deadline.
 func (p *handoffPart) stop(limit context.Context) handedOff {

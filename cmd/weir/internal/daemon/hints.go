@@ -44,9 +44,6 @@ func (rp *reporter) hints(s *config.Sink, v *delivery) (all []string) {
 	if s.LacksContentType() && v.sentJSON.Load() {
 		all = append(all, contenttype.Unset+", then run: weir reload")
 	}
-	if advice := s.MissingType(); advice != "" && rp.sinks.holds[s.Name] == "" {
-		all = append(all, advice)
-	}
 	cfg := rp.settings.config()
 	all = append(all, cfg.Hints(s)...)
 	if ofDestination := v.abilities().Hints; ofDestination != nil {

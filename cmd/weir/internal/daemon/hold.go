@@ -3,7 +3,6 @@ package daemon
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
@@ -18,20 +17,23 @@ import (
 
 // findHolds returns the reason for each held sink, by its name.
 func (set *sinkSet) findHolds(cfg *config.Config) map[string]string {
-	logHasRecords := set.storage.engine.HasRecords
-	holds := map[string]string{}
-	for _, s := range cfg.AllSinks() {
-		if reason := inventory.Hold(set.storage.data, set.storage.codec, cfg, s, logHasRecords); reason != "" {
-			holds[s.Name] = reason
-		}
+	if !cfg.Sink.Unchosen() {
+		return nil
 	}
-	return holds
+	reason := inventory.Hold(cfg, inventory.ReadPast(set.storage.data, set.storage.codec))
+	if reason == "" {
+		return nil
+	}
+	return map[string]string{cfg.Sink.Name: reason}
 }
 
 // rememberSink only logs a failure, because weir must start on a full disk.
 func (set *sinkSet) rememberSink(cfg *config.Config) {
-	usesDefaultFile := len(set.holds) == 0 && slices.ContainsFunc(cfg.AllSinks(), cfg.WritesDefaultFile)
-	if err := datadir.RememberSink(set.storage.data, usesDefaultFile); err != nil {
+	sinks := cfg.AllSinks()
+	if len(set.holds) == 0 && len(sinks) == 1 && cfg.WritesDefaultFile(sinks[0]) {
+		return
+	}
+	if err := datadir.RememberOtherSink(set.storage.data); err != nil {
 		set.log.Warn("cannot record which sink is in use; give the next start an explicit sink", "error", err)
 	}
 }

@@ -113,6 +113,7 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 	}
 	rl.settings.replace(plan.Config)
 	rl.sinks.noteTargets(&plan.Config)
+	rl.sinks.rememberSink(&plan.Config)
 	rl.sinks.findTemporaryOutputs(&plan.Config)
 	rl.sinks.logHints(&plan.Config)
 	rl.tuner.tune(plan.Config)
@@ -135,6 +136,10 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 	}
 	res.Secrets = rl.secrets.Set(plan.Config.SecretFiles())
 	res.InvalidSecrets = describeInvalid(rl.secrets.Invalid(), true)
+	if plan.KeysUnread != nil {
+		res.InvalidSecrets = append(res.InvalidSecrets, "weir keeps the encryption keys that it has loaded, because "+
+			"it cannot read them again: "+plan.KeysUnread.Error())
+	}
 	rl.log.Info("configuration reloaded", "changed", strings.Join(res.Changed, " "), "need_restart",
 		strings.Join(res.NeedRestart, " "), "new_secrets", strings.Join(res.Secrets, " "))
 	return res, nil

@@ -31,19 +31,23 @@ func (sd *shutdown) run(ctx context.Context, err error, canceledAt *time.Time, c
 		begun = *canceledAt // a reload in progress may have delayed the shutdown
 	}
 	exit := begun.Add(timeout)
-	wait := sd.settings.config().DeliverBeforeExit
+	cfg := sd.settings.config()
+	wait := cfg.DeliverBeforeExit
+	effort := effortOf(&cfg, sd.storage.isTemporary)
 	delivers := wait > 0 && !errors.Is(err, engine.ErrDrainLost)
-	countsRest := sd.settings.config().FailIfUndelivered
-	if delivers || countsRest {
+	countsRest := cfg.FailIfUndelivered
+	finishesFiles := delivers && effort != quick
+	if finishesFiles || countsRest {
 		sd.inputs.sources.FinishFiles()
 	}
 	err = errors.Join(err, sd.inputs.stopIntake(exit))
 	if delivers {
 		from := time.Now()
-		sd.deliverRest(from.Add(wait), exit.Add(wait))
+		sd.deliverRest(effort, from.Add(wait), exit.Add(wait))
 		exit = exit.Add(time.Since(from))
-	} else if countsRest {
-		sd.awaitFiles(begun.Add(timeout / 2)) // a full log never takes the last lines, and closing needs time too
+	}
+	if countsRest && !finishesFiles {
+		sd.awaitFiles(exit.Add(-timeout / 2)) // a full log never takes the last lines, and closing needs time too
 	}
 	halfway := time.Now().Add(time.Until(exit) / 2) // a tailed mount that hangs must leave time to save the cursors
 	err = errors.Join(err, sd.inputs.sources.StopFiles(halfway))

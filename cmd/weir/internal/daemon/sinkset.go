@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +33,8 @@ type sinkSet struct {
 	sandbox filesystem.Sandbox
 	// temporaryOutputs has the hints about file sinks, by their names.
 	temporaryOutputs atomic.Pointer[map[string][]string]
+
+	storingPauses sync.Mutex // held while the files of the pauses change
 
 	downstream *intake.Downstream
 	deliveries []*delivery           // one per sink, in configuration order
@@ -181,19 +184,6 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 		set.downstream.SetOrder(v.Name, v.State().Order)
 	}
 	return nil
-}
-
-// pause pauses or resumes delivery to the named sink, or to all sinks if the name is empty. It
-// reports whether the sink exists.
-func (set *sinkSet) pause(sink string, yes bool) bool {
-	found := false
-	for _, v := range set.deliveries {
-		if sink == "" || sink == v.Name {
-			v.Pause(yes)
-			found = true
-		}
-	}
-	return found
 }
 
 // letters returns the dead letters of each sink, with those of removed sinks first.

@@ -5,126 +5,73 @@ import (
 	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/engine/datadir"
-	"github.com/weir-agent/weir/engine/sinkplan"
-	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// Hold returns why s must deliver nothing and how to proceed, or "" if s may deliver. It keeps the default sink from
-// taking records that are meant for another destination:
+// Past is what a data directory has delivered to.
+type Past uint8
+
+// The pasts of a data directory.
+const (
+	NewDirectory    Past = iota // it has never had a record or a sink
+	OnlyDefaultFile             // its only sink has been config.DefaultFile
+	OtherSink                   // it has had another sink, or has held records for one
+)
+
+// Hold returns why the default sink must deliver nothing and how to proceed, or "" if it may deliver. That sink serves
+// only a trial:
 //
-//	sink                                     last run             records wait   result
-//	has a type or a file                     any                  any            delivers
-//	has neither                              used the same file   any            delivers
-//	has neither, but another type's address  did not, or none     any            held
-//	has neither, and is the only [sink]      did not              yes            held
-//	any other                                did not, or none     any            delivers
-//
-// logHasRecords is called at most once.
-func Hold(data vfs.FS, codec *segment.Codec, cfg *config.Config, s *config.Sink, logHasRecords func() bool) string {
-	if !s.Unchosen() {
+//	encryption  the directory's past  weir is installed  result
+//	on          any                   any                held
+//	off         another sink          any                held
+//	off         none                  yes                held
+//	off         none                  no                 delivers
+//	off         the default file      any                delivers
+func Hold(cfg *config.Config, past Past) string {
+	const toTheFile = ". To write the records to " + config.DefaultFile + " in the data directory instead, "
+	switch {
+	case !cfg.Sink.Unchosen():
 		return ""
-	}
-	entries, err := data.ReadDir(".")
-	if err != nil {
-		return "The data directory cannot be listed, so its records may belong to another sink. Set sink.type, " +
-			"and restart weir"
-	}
-	usesLogCursor := cfg.CursorName(s) == config.LogCursor
-	letters := findWaitingLetters(data, cfg.WAB.Dir, codec)
-	hadOtherSinks := usesLogCursor && (hadSeveralSinks(data) || letters.fromEndpoint)
-	if usedDefaultFile(entries) && !hadOtherSinks {
-		return ""
-	}
-	if advice := s.MissingType(); advice != "" {
-		return advice + ". To write the records to " + s.Target() + ` instead, set type = "file"`
-	}
-	recordsWait := func() bool { return letters.found || logHasRecords() || hasUnreadRecords(data, codec) }
-	if usesLogCursor && recordsWait() {
-		return "No sink is chosen, and the waiting records were stored for another sink. To deliver them there, " +
-			"restart weir with the --config or --sink-url that it had. To write them to " + s.Target() +
-			" instead, restart it with --sink file"
+	case cfg.WAB.Encrypts():
+		return "No sink is chosen, and the default file would have the encrypted records in plain text. Restart weir " +
+			"with a sink" + toTheFile + "choose --sink file"
+	case cfg.IsInstalled() && past != OnlyDefaultFile:
+		return "No sink is chosen. Set the sink's address, such as sink.http.url or WEIR_SINK_URL, and restart weir" +
+			toTheFile + `set sink.type = "file"`
+	case past == OtherSink:
+		return "No sink is chosen, and this data directory is meant for another sink. Restart weir with the --config " +
+			"or --sink-url that it had" + toTheFile + "restart it with --sink file"
 	}
 	return ""
 }
 
-// usedDefaultFile also works for releases that write no file for datadir.RememberSink, as far as it can: wherever the default sink
-// has run, it has left at least its lock file.
-func usedDefaultFile(entries []vfs.Entry) bool {
-	everUsed := slices.ContainsFunc(entries, func(e vfs.Entry) bool {
-		return strings.HasPrefix(e.Name, config.DefaultFile)
-	})
-	return everUsed && !slices.ContainsFunc(entries, datadir.IsOtherSinkFile)
-}
-
-// hadSeveralSinks reports whether the last run had [[sink]] sections. A [sink] too can have a named cursor for a while.
-func hadSeveralSinks(data vfs.FS) bool {
-	_, named, _ := datadir.AllCursors(data) // opening the log reports the error
-	if sinkplan.ReadRoster(data).HadOnlySink() {
-		delete(named, config.DefaultName)
+// ReadPast takes a directory that it cannot read for one that has had another sink.
+func ReadPast(data vfs.FS, codec *segment.Codec) Past {
+	entries, err := data.ReadDir(".")
+	if err != nil || slices.ContainsFunc(entries, datadir.IsOtherSinkFile) {
+		return OtherSink
 	}
-	return len(named) > 0
-}
-
-// hasUnreadRecords reports whether there may be records that no backlog counts, since they are encrypted with a
-// missing key or were skipped as unreadable.
-func hasUnreadRecords(data vfs.FS, codec *segment.Codec) bool {
-	missing, _ := datadir.Keys(data, codec, datadir.FirstGroup) // opening the log reports both errors
-	reports, _ := quarantine.List(data)
-	for _, r := range reports {
-		if r.Unreadable {
-			return true
-		}
+	// Releases up to 1.2.0 left no mark, and those up to 1.8.0 removed it if any of their sinks wrote the default file.
+	ofLog, named, _ := datadir.AllCursors(data) // Opening the log reports the error.
+	delete(named, config.DefaultName)
+	if len(named) > 0 {
+		return OtherSink
 	}
-	return len(missing) > 0
-}
-
-// LogHasRecords reports whether a log that is not open has undelivered records.
-func LogHasRecords(data vfs.FS, codec *segment.Codec) bool {
-	segments, _ := segfile.List(data) // opening the log reports the error
-	return slices.ContainsFunc(segments, func(info segfile.Info) bool {
-		log, _, _ := datadir.ShardCursors(data, info.Shard) // without a cursor, every record counts
+	isDefaultFile := func(e vfs.Entry) bool { return strings.HasPrefix(e.Name, config.DefaultFile) } // or its lock
+	if slices.ContainsFunc(entries, isDefaultFile) {
+		return OnlyDefaultFile
+	}
+	segments, _ := segfile.List(data) // Opening the log reports the error.
+	for _, info := range segments {
 		info.Codec = codec
-		return hasRecordsFrom(data, info, log.Next)
-	})
-}
-
-// waitingLetters describes the dead letters of all sinks. Final ones count too, since a requeue sends them to
-// the sink that runs at the time.
-type waitingLetters struct {
-	found        bool
-	fromEndpoint bool // a parked or requeued one has a status code, which a file never gives
-}
-
-func findWaitingLetters(data vfs.FS, dataDir string, codec *segment.Codec) (w waitingLetters) {
-	err := eachQueue(data, dataDir, codec, func(_ string, queue *account.Stored) error { return w.add(queue) })
-	if err != nil {
-		w.found = true // an unreadable store may have some
-	}
-	return w
-}
-
-func (w *waitingLetters) add(queue *account.Stored) error {
-	left := queue.Undelivered()
-	if left.HasLetters() {
-		w.found = true
-	}
-	if !left.HasWork() {
-		return nil
-	}
-	for letter, err := range queue.All() {
-		if err != nil {
-			return err
-		}
-		if letter.Kind() != deadletter.Dead && letter.Status != 0 {
-			w.fromEndpoint = true
-			break
+		next := ofLog[info.Shard].Next
+		hasDelivered := next.Segment > 1 || next.Index > 1
+		if hasDelivered || hasRecordsFrom(data, info, next) {
+			return OtherSink
 		}
 	}
-	return nil
+	return NewDirectory
 }

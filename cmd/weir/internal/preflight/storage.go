@@ -161,6 +161,5 @@ func (c *checker) positions(o filesource.Options) *obstacle {
 	if _, err := os.Stat(o.State); err != nil {
 		return nil // the start creates it in the data directory
 	}
-	_, err := filesource.New(o, nil) // this only reads a file that exists
-	return failed(err)
+	return failed(filesource.CheckState(o.State))
 }

@@ -102,7 +102,7 @@ func (p *Plan) addLetter(s *shard, l *deadletter.Letter, pos wab.Position) {
 	// The daemon would deliver a letter whatever became of its route. Another destination goes by its own routes.
 	isRouted := p.opts.Sink != "" || s.judge(l.Source, pos) != unrouted
 	if s.wanted.Has(pos) && !isRouted {
-		p.skipsUndelivered = true
+		p.skippedUndelivered++
 	}
 	switch {
 	case !s.wanted.Has(pos):

@@ -16,10 +16,17 @@ import (
 
 // Undelivered counts the records in the range that Options.OnlyDelivered leaves out. Waiting and GivenUp include
 // records that are routed to other sinks.
-type Undelivered struct{ Waiting, DeadLetters, GivenUp uint64 }
+type Undelivered struct {
+	Waiting, DeadLetters, GivenUp uint64
+	// Dead counts those of DeadLetters that the daemon does not retry.
+	Dead uint64
+}
 
 // undeliveredRanges has their positions in one shard. A record is in none of them if its fate is in doubt.
-type undeliveredRanges struct{ waiting, spilled, deadLetters, givenUp tally.Ranges }
+type undeliveredRanges struct {
+	waiting, spilled, deadLetters, givenUp tally.Ranges
+	dead                                   tally.Ranges // a part of deadLetters
+}
 
 // remove returns the selected records that are not in r, and counts the others.
 func (u *Undelivered) remove(selected tally.Ranges, r undeliveredRanges) tally.Ranges {
@@ -28,6 +35,7 @@ func (u *Undelivered) remove(selected tally.Ranges, r undeliveredRanges) tally.R
 		selected = selected.Without(holes)
 		return before - selected.Count()
 	}
+	u.Dead += intersect(selected, r.dead).Count()
 	u.DeadLetters += take(r.deadLetters)
 	u.Waiting += take(r.spilled)
 	u.GivenUp += take(r.givenUp)
@@ -43,6 +51,7 @@ func (u *Undelivered) addWithoutSegment(r undeliveredRanges, wanted tally.Ranges
 	}
 	gone := wanted.Without(tally.Union(segments))
 	u.Waiting += intersect(r.spilled, gone).Count()
+	u.Dead += intersect(r.dead, gone).Count()
 	u.DeadLetters += intersect(r.deadLetters, gone).Count()
 }
 
@@ -68,7 +77,7 @@ func readUndelivered(o Options, w window, cursors map[int]cursorfile.State) (map
 	if !o.OnlyDelivered {
 		return nil, nil
 	}
-	spilled, others, err := letterPositions(o, w)
+	letters, err := letterPositions(o, w)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read the dead letters: %w", err)
 	}
@@ -84,7 +93,8 @@ func readUndelivered(o Options, w window, cursors map[int]cursorfile.State) (map
 	all := map[int]undeliveredRanges{}
 	for shard, cursor := range cursors {
 		all[shard] = undeliveredRanges{
-			waiting: waiting(cursor), spilled: spilled[shard], deadLetters: others[shard],
+			waiting: waiting(cursor), spilled: letters.spilled[shard], deadLetters: letters.others[shard],
+			dead:    letters.dead[shard],
 			givenUp: tally.Union(givenUp(cursor), givenUp(later[shard]), drops[shard]),
 		}
 	}
@@ -113,22 +123,29 @@ func givenUp(cursor cursorfile.State) tally.Ranges {
 	return tally.Union(skipped.Without(forSomeSourcesOnly), t.Ranges(tally.Dropped))
 }
 
-// letterPositions returns, by shard, the letters of o.Sink in w. The record of an unreadable letter is replayed.
-func letterPositions(o Options, w window) (spilled, others map[int]tally.Ranges, err error) {
+// letterRanges has the positions of letters by their shard. dead is a part of others.
+type letterRanges struct{ spilled, others, dead map[int]tally.Ranges }
+
+// letterPositions returns the letters of o.Sink in w. The record of an unreadable letter is replayed.
+func letterPositions(o Options, w window) (found letterRanges, err error) {
 	queue, err := inventory.OpenQueue(o.Path, o.Sink, o.Codec)
 	if err != nil {
-		return nil, nil, err
+		return letterRanges{}, err
 	}
 	defer queue.Close()
-	positions := func(isSpilled bool) map[int]tally.Ranges {
-		found, _ := queue.Positions(func(l *deadletter.Letter) bool {
+	positions := func(matches func(deadletter.Kind) bool) map[int]tally.Ranges {
+		byShard, _ := queue.Positions(func(l *deadletter.Letter) bool {
 			at := l.Appended.UnixNano()
-			return w.overlaps(at, at) && (l.Kind() == deadletter.Spilled) == isSpilled
+			return w.overlaps(at, at) && matches(l.Kind())
 		})
-		return found
+		return byShard
 	}
 	if queue.Undelivered().Letters(deadletter.Spilled) > 0 {
-		spilled = positions(true)
+		found.spilled = positions(func(kind deadletter.Kind) bool { return kind == deadletter.Spilled })
 	}
-	return spilled, positions(false), nil
+	if queue.Undelivered().Letters(deadletter.Dead) > 0 {
+		found.dead = positions(func(kind deadletter.Kind) bool { return kind == deadletter.Dead })
+	}
+	found.others = positions(func(kind deadletter.Kind) bool { return kind != deadletter.Spilled })
+	return found, nil
 }

@@ -50,7 +50,7 @@ delivered() { # PREFIX COUNT
 
 configure() { # [DATA_DIR [LINE...]]: the lines continue the section [wab]
 	cat /share/socket.toml >/etc/weir/weir.toml
-	printf '%s\n' '[admin]' 'socket = "/run/weir/admin.sock"' '[wab]' "dir = '${1:-/var/lib/weir}'" "${@:2}" \
+	printf '%s\n' '[sink]' 'type = "file"' '[admin]' 'socket = "/run/weir/admin.sock"' '[wab]' "dir = '${1:-/var/lib/weir}'" "${@:2}" \
 		>>/etc/weir/weir.toml
 }
 
@@ -82,7 +82,7 @@ set_up() { # [PACKAGE]
 
 configure_instance() { # USER [DATA_DIR]
 	printf '%s\n' "wab.dir = '${2:-/var/lib/weir-$1}'" "socket.path = '/run/weir-$1/weir.sock'" "admin.listen = ''" \
-		>"/etc/weir/$1.toml"
+		"sink.type = 'file'" >"/etc/weir/$1.toml"
 }
 
 configure_broker() {

@@ -23,6 +23,7 @@ upgrade() {
 	start_load upgrade
 	package --install /share/new.deb
 	stop_load upgrade
+	weir drain resume >/dev/null
 	check "an upgrade restarts weir" runs_installed weir /usr/bin/weir
 	check "and the broker" runs_installed weida-broker /usr/bin/weida
 	check "every record arrives that either release has acked" all_arrive /run/upgrade.acks
@@ -83,6 +84,7 @@ purge() {
 	check "by default, the socket is private" prints '^weir weir 600$' stat -c '%U %G %a' "$SOCKET"
 	configure /var/lib/weir 'key_file = "/etc/weir/weir.key"'
 	systemctl restart weir
+	weir drain resume >/dev/null
 	check "the encrypted backlog arrives after the purge" eventually delivered encrypted 100
 }
 

@@ -15,6 +15,7 @@ cut_under_load() { # NAME
 check_recovery() { # NAME
 	check "the power cut has lost a file that was not synced" test ! -s "/var/control-$1"
 	check "weir starts" eventually systemctl is-active weir
+	weir drain resume >/dev/null
 	check "every acked record arrives ($1)" all_arrive /share/acks
 }
 

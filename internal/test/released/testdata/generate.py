@@ -140,7 +140,7 @@ class Work:
             found = self.letters()
             return len(found) == letters and not any(one.get("requeued") for one in found)
         until(settled)
-        self.run("weir drain wait")
+        self.run("weir drain wait", check=False)
 
     def keep(self, name):
         shutil.copytree(self.dir / name, self.golden / name, ignore=shutil.ignore_patterns(*NOT_KEPT))
@@ -154,7 +154,7 @@ class Work:
         self.run("weir deadletter requeue --all")
         p = self.weir()
         until(lambda: len(self.endpoint.accepted) >= len(owed))
-        self.run("weir drain wait")
+        self.run("weir drain wait", check=False)
         stop(p)
         got = sorted(self.endpoint.accepted, key=lambda r: (r["request"], r["body"]))
         if sorted(r["body"] for r in got) != sorted(map(encode, owed)):
@@ -303,7 +303,7 @@ def resumed(w):
     p = w.weir()
     w.run("weir push --name settled", stdin=b"settled 1\nsettled 2\n")
     w.run("weir segment seal")
-    w.run("weir drain wait")
+    w.run("weir drain wait", check=False)
     until(lambda: list(w.dir.glob("data/progress/*")) and b"settled 1" not in w.run("weir segment dump", check=False))
     w.endpoint.status = down
     w.run("weir push --name waiting", stdin=b"waiting 1\nwaiting 2\n")
@@ -343,7 +343,7 @@ def skipped(w):
     w.configure(config('key_env = "KEY"\nread_timeout = "1s"\n'))
     p = w.weir()
     w.push([b"delivered 1", b"delivered 2"])
-    w.run("weir drain wait")
+    w.run("weir drain wait", check=False)
     w.endpoint.status = down
     owed = w.push([b"owed 1", b"owed 2"])
     stop(p)
@@ -362,7 +362,7 @@ def balanced(w: Work) -> None:
     w.configure(config())
     p = w.weir()
     w.push([b"delivered 1", b"delivered 2"])
-    w.run("weir drain wait")
+    w.run("weir drain wait", check=False)
     w.endpoint.status = down
     w.push([b"discarded"])
     w.run("weir drain discard --yes")
@@ -376,7 +376,7 @@ def retained(w: Work) -> None:
         w.configure(config(wab))
         p = w.weir()
         w.push([record])
-        w.run("weir drain wait")
+        w.run("weir drain wait", check=False)
         stop(p)
     w.keep("data")
     w.want["replayed"] = lines(w.run("weir replay --since all --stdout"))
@@ -393,7 +393,7 @@ def forwarded(w: Work) -> None:
     w.env = {**of_hub, "WEIR_CONFIG": "edge.toml", "WEIR_SOCKET": "edge/weir.sock"}
     edge = w.weir()
     owed = w.push([b"forwarded 1", b"forwarded \xff"])
-    w.run("weir drain wait")
+    w.run("weir drain wait", check=False)
     stop(edge)
     w.env = of_hub
     stop(hub)
@@ -448,7 +448,7 @@ def restarted(w: Work) -> None:
     for n in range(40):
         p = w.weir()
         w.push([b"delivered %d" % n])
-        w.run("weir drain wait")
+        w.run("weir drain wait", check=False)
         stop(p)
     w.endpoint.status = down
     records = []
@@ -689,7 +689,7 @@ def fill_queue(w, address, admin=""):
     (w.golden / "weir.toml").unlink()
     p = w.weir()
     acks = lines(w.run("weir push --tracked --json", stdin=b"".join(b"record %d \xff\n" % i for i in range(5))))
-    w.run("weir drain wait")
+    w.run("weir drain wait", check=False)
     stop(p)
     w.run("weida send --confirm --topic a.b --content-type text/plain", address, stdin=b"without an id\n")
 

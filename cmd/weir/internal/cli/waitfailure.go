@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/completion"
+	"github.com/weir-agent/weir/internal/base/units"
+)
+
+// describePause names the first paused sink for which records wait, or returns "".
+func describePause(st *admin.Status) string {
+	for i := range st.Sinks {
+		s := &st.Sinks[i]
+		waiting := s.Balance.Waiting + s.Balance.Parked
+		if !s.Paused || waiting == 0 {
+			continue
+		}
+		if len(st.Sinks) == 1 {
+			return fmt.Sprintf("delivery is paused, with %s undelivered: run weir drain resume",
+				units.Count(waiting, "record"))
+		}
+		return fmt.Sprintf("delivery to sink %s is paused, with %s undelivered: run weir drain resume --sink-name %[1]s",
+			s.Name, units.Count(waiting, "record"))
+	}
+	return ""
+}
+
+// adviseOnFailure returns further lines for the error of a wait: how many records are missing, and what to do.
+func adviseOnFailure(st *admin.Status, rest completion.Rest) string {
+	var advice strings.Builder
+	if rest.Dead+rest.Parked > 0 {
+		letters := admin.DeadLetters{Records: rest.Dead + rest.Parked, Parked: rest.Parked}
+		fmt.Fprintf(&advice, "\nFor the reasons of the %s, run weir deadletter list. Then use weir deadletter requeue "+
+			"or drop", letters.Describe())
+	}
+	if len(rest.Losses) == 0 && !rest.HasLostItems {
+		return advice.String()
+	}
+	for _, c := range st.Conditions {
+		if c.Loss {
+			advice.WriteString("\n" + c.Fact)
+		}
+	}
+	return advice.String() + "\nOnce you have dealt with the loss, run weir acknowledge"
+}
