@@ -82,7 +82,8 @@ func newPush(s streams) *cobra.Command {
 			o.raw = os.Getenv("WEIR_PUSH_RAW") == "1"
 		}
 		if f.Changed("name") && o.name == "" { // probably a variable that is not set
-			fmt.Fprintln(s.err, "warning: --name is empty, so a second run would store this input again")
+			return command.Usage(errors.New("--name is empty, so a second run would store this input again: give it a " +
+				"value, or leave it out"))
 		}
 		return push(cmd.Context(), s, o)
 	}

@@ -79,3 +79,7 @@ func TestANamedPushAddsAHashToACount(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEmptyNameIsRefused(t *testing.T) {
+	wantOutput(t, 2, "--name is empty", "push", "--name", "")
+}

@@ -26,9 +26,7 @@ func (c *Config) Hints(s *Sink) (all []string) {
 			`read only the first and report success: set format = "raw" for one record per request, or set prefix, `+
 			"separator and suffix (docs/sinks/http.md)")
 	}
-	all = append(all, c.webhookHints(s)...)
-	_, faults := processEnvironment().proxiesOf(s)
-	return append(all, faults...)
+	return append(all, c.webhookHints(s)...)
 }
 
 var (

@@ -1,12 +1,14 @@
 package config
 
 import (
+	"net"
 	"net/http"
 	"net/url"
 	"os"
 	"slices"
 	"strings"
 
+	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 
@@ -26,6 +28,14 @@ func (s *Sink) Proxies() []string {
 	return used
 }
 
+// checkProxies refuses a proxy variable that net/http would ignore or misread.
+func (s *Sink) checkProxies(l *setting.Loader) {
+	_, faults := environment{getenv: l.Getenv, proxyFor: http.ProxyFromEnvironment}.proxiesOf(s)
+	for _, text := range faults {
+		l.Add("sink.http.url", "%s", text)
+	}
+}
+
 // proxiesOf describes the proxies that s uses, and the variables that apply to it but do not parse.
 func (e environment) proxiesOf(s *Sink) (used, faults []string) {
 	o, isHTTP := s.byType[s.Type].Options.(*httpsink.Options)
@@ -34,13 +44,12 @@ func (e environment) proxiesOf(s *Sink) (used, faults []string) {
 	}
 	for _, address := range []string{o.URL, o.OAuth.TokenURL} {
 		to, err := url.Parse(fieldInURL.ReplaceAllString(address, "field"))
-		if err != nil || to.Host == "" {
+		if err != nil || to.Host == "" || isNeverProxied(to.Hostname()) {
 			continue
 		}
 		if name := e.invalidVariable(to.Scheme); name != "" { // net/http may take a part of its password for the host
-			faults = append(faults, name+" is not a proxy URL, so requests may bypass the proxy or fail: write it like "+
-				"http://user:password@host:3128, with special characters in the user and password percent-encoded, "+
-				"and restart weir")
+			faults = append(faults, name+" is not a proxy URL, so requests would bypass the proxy or fail: write it like "+
+				"http://user:password@host:3128, with special characters in the user and password percent-encoded")
 			continue
 		}
 		if proxy, _ := e.proxyFor(&http.Request{URL: to}); proxy != nil {
@@ -49,6 +58,8 @@ func (e environment) proxiesOf(s *Sink) (used, faults []string) {
 	}
 	return slices.Compact(used), slices.Compact(faults)
 }
+
+func isNeverProxied(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
 // invalidVariable returns the name of a variable for that scheme which is set to no proxy's URL, or "".
 func (e environment) invalidVariable(scheme string) string {

@@ -38,3 +38,13 @@ func TestTheProxyIsNamedWithoutItsPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestAnInvalidProxyVariableIsRefused(t *testing.T) {
+	for url, isRefused := range map[string]bool{"https://api.invalid/": true, "http://api.invalid/": false, "https://[::1]/": false} {
+		_, err := loadWithVariables("sink.http.url = '"+url+"'", "HTTPS_PROXY=http://u:hunter#2@proxy:3128")
+		got := fmt.Sprint(err)
+		if strings.Contains(got, "HTTPS_PROXY is not a proxy URL") != isRefused || strings.Contains(got, "hunter") {
+			t.Errorf("%s: %v", url, err)
+		}
+	}
+}

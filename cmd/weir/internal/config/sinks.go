@@ -413,6 +413,7 @@ func (s *Sink) check(l *setting.Loader, dataDir string) {
 			l.If(t.excludedBy != "", "sink.type", "%q was left out of this "+
 				"build of weir (build tag %s): use the full build, or deliver through a hub", t.name, t.excludedBy)
 			s.checkOptions(l, t)
+			s.checkProxies(l)
 		}
 	}
 }
