@@ -62,6 +62,7 @@ func addTotals(s *drain.ShardStats, b drain.ShardStats) {
 	s.UnqueuedKeyDelay.Times = s.UnqueuedKeyDelay.Times.Plus(b.UnqueuedKeyDelay.Times)
 	if s.LastError == "" {
 		s.LastError, s.LastCause, s.LastErrorAt = b.LastError, b.LastCause, b.LastErrorAt
+		s.LastErrorRedacted = b.LastErrorRedacted
 		s.LastStatus = b.LastStatus
 	}
 }

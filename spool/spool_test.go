@@ -266,7 +266,7 @@ func TestDeadLettersCanBeListedRequeuedAndDropped(t *testing.T) {
 		q, out := open(t, dir, to, spool.Options{})
 		push(t, q, "a", "b", "c")
 		waitForFailure(t, q, "3 dead letters")
-		out.Want(t, "dead-lettered", "not a")
+		out.Want(t, "dead-lettered", "not ***")
 		must(t, q.Close())
 
 		repaired := &receiver{}

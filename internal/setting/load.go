@@ -95,6 +95,9 @@ func (l *Loader) readDocument(file string) (fault *Fault) {
 		root, fault = readFile(file)
 	} else {
 		root, fault = parseDocument(origin, l.Getenv(origin))
+		if fault != nil { // The parser quotes what it has found.
+			fault.Err = errors.New(regexp.MustCompile(quotedText).ReplaceAllString(fault.Err.Error(), hidden))
+		}
 	}
 	if fault == nil {
 		l.readTable(origin, "", root)
@@ -106,15 +109,18 @@ func (l *Loader) readDocument(file string) (fault *Fault) {
 func (l *Loader) validate(c Config) {
 	l.checkValues()
 	c.Check(l)
+	l.refuseEmptyVariables()
 	l.finish()
 	l.mergeParts()
 }
 
 // finish completes the warnings and faults.
 func (l *Loader) finish() {
-	l.warnOfVariables()
+	l.checkReferences()
+	l.refuseMisplaced()
 	l.suggestKeys()
 	l.locate()
+	l.conceal()
 }
 
 // checkValues validates the sections that do not validate themselves.
@@ -199,6 +205,9 @@ func (l *Loader) locate() {
 func readFile(path string) (*node, *Fault) {
 	var text []byte
 	f, err := os.Open(path)
+	if err != nil && IsMisplaced(path) {
+		return nil, &Fault{Err: fmt.Errorf("configuration: the name of its file %w", errNotAPath)}
+	}
 	if err == nil {
 		defer f.Close() // read-only
 		text, err = io.ReadAll(io.LimitReader(f, maxFileBytes+1))
@@ -332,7 +341,7 @@ func (s *Set) Variable(key string) string {
 	return s.Prefix + strings.ToUpper(strings.ReplaceAll(key, ".", "_"))
 }
 
-// readVariables applies environment variables, ignoring empty ones. An unknown variable is a fault
+// readVariables applies the environment variables that are not empty. An unknown variable is a fault
 // only if it has a section's prefix, since others may belong to another program.
 func (l *Loader) readVariables(env []string) {
 	byName := map[string]string{}
@@ -353,7 +362,7 @@ func (l *Loader) readVariables(env []string) {
 		name, value, _ := strings.Cut(pair, "=")
 		key, known := byName[name]
 		switch {
-		case value == "" || known && key == "":
+		case value == "", known && (key == "" || l.keys[key].ignoresVariable(value)):
 		case known:
 			l.setFromVariable(key, name, value)
 		case l.hasSectionPrefix(name) && !isServiceLink(pair):
@@ -385,7 +394,8 @@ func (l *Loader) readShared(shared *Shared, src Source) {
 	value, set := src.Flags[shared.Flag]
 	origin := "--" + shared.Flag
 	for _, pair := range src.Env {
-		if name, v, _ := strings.Cut(pair, "="); name != "" && name == shared.Variable && v != "" && !set {
+		name, v, _ := strings.Cut(pair, "=")
+		if name != "" && name == shared.Variable && strings.TrimSpace(v) != "" && !set {
 			value, set, origin = v, true, name
 		}
 	}

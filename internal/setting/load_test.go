@@ -185,7 +185,7 @@ func TestFaultsReportTheirOrigin(t *testing.T) {
 		"a value that cannot be read has one fault": {
 			"[main]\ncount = \"x\"\n",
 			Source{},
-			"F:2: main.count: x is not a whole number",
+			"F:2: main.count: \"x\" is not a whole number",
 		},
 		"a section that is a value": {
 			"main = 1\n",
@@ -222,7 +222,7 @@ func TestFaultsReportTheirOrigin(t *testing.T) {
 		"flag": {
 			"",
 			Source{Flags: map[string]string{"main.on": "maybe"}},
-			"--on: main.on: maybe is not true or false",
+			"--on: main.on: \"maybe\" is not true or false",
 		},
 		"shared flag": {"", Source{Flags: map[string]string{"url": "bad"}}, "--url: sink.url: is bad"},
 		"a secret of the wrong type": {

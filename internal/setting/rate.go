@@ -20,7 +20,7 @@ func (s *Section) Rate(name string, field *float64, help string) *Key {
 func setRate(field reflect.Value, v any) error {
 	rate, err := strconv.ParseFloat(fmt.Sprint(v), 64)
 	if err != nil {
-		return fmt.Errorf("%v is not a number: write the rate per second, like 20, or 0.5 for 30 a minute", v)
+		return fmt.Errorf("%s is not a number: write the rate per second, like 20, or 0.5 for 30 a minute", literal(v))
 	}
 	field.SetFloat(rate)
 	return nil

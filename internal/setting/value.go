@@ -88,7 +88,15 @@ func setBool(field reflect.Value, v any) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%v is not true or false", v)
+	return fmt.Errorf("%s is not true or false", literal(v))
+}
+
+// literal returns v for an error. A string is quoted, which is how Loader.conceal finds it.
+func literal(v any) string {
+	if text, isText := v.(string); isText {
+		return strconv.Quote(text)
+	}
+	return fmt.Sprint(v)
 }
 
 func setInt(field reflect.Value, v any) error {
@@ -99,7 +107,7 @@ func setInt(field reflect.Value, v any) error {
 		ok = err == nil
 	}
 	if !ok {
-		return fmt.Errorf("%v is not a whole number", v)
+		return fmt.Errorf("%s is not a whole number", literal(v))
 	}
 	if field.Kind() == reflect.Uint32 {
 		if n < 0 || n > math.MaxUint32 {
@@ -175,7 +183,12 @@ func (k *Key) text(n int64) string {
 const hidden = "(hidden)"
 
 // value returns the value in TOML syntax, with secrets redacted.
-func (k *Key) value() string { return k.format(k.field, k.show) }
+func (k *Key) value() string {
+	if k.isRefused {
+		return quote(hidden)
+	}
+	return k.format(k.field, k.show)
+}
 
 // full returns the value in TOML syntax, unredacted.
 func (k *Key) full() string { return k.format(k.field, nil) }
@@ -244,7 +257,7 @@ func isVariableName(text string) bool {
 // SafeName returns text if it is clearly a file name (it contains a slash), a variable name (it is
 // upper case) or a credential. Otherwise it returns a placeholder.
 func SafeName(text string) string {
-	if looksLikeAddress(text) {
+	if IsMisplaced(text) {
 		return hidden
 	}
 	if strings.Contains(text, "/") || isVariableName(text) || strings.HasPrefix(text, Credential) {
@@ -272,6 +285,17 @@ func LooksSecret(part string) bool {
 	return len(part) >= 16 || len(part) >= 8 && mixed
 }
 
+// SafePath hides the segments of a URL's path that could be tokens.
+func SafePath(path string) string {
+	parts := strings.Split(path, "/")
+	for i, part := range parts {
+		if LooksSecret(part) {
+			parts[i] = hidden
+		}
+	}
+	return strings.Join(parts, "/")
+}
+
 // SafeAddress redacts a comma-separated list of addresses. It removes the user, password, fragment,
 // query values and path segments that could be tokens. An address that cannot be parsed is hidden
 // entirely.
@@ -297,13 +321,7 @@ func safeURL(text string) string {
 	if err != nil {
 		return hidden
 	}
-	parts := strings.Split(u.Path, "/")
-	for i, part := range parts {
-		if LooksSecret(part) {
-			parts[i] = hidden
-		}
-	}
-	safe, separator := u.Scheme+"://"+u.Host+strings.Join(parts, "/"), "?"
+	safe, separator := u.Scheme+"://"+u.Host+SafePath(u.Path), "?"
 	for pair := range strings.SplitSeq(u.RawQuery, "&") {
 		if name, _, _ := strings.Cut(pair, "="); pair != "" {
 			safe += separator + name + "=" + hidden

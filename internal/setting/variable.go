@@ -27,6 +27,11 @@ func (l *Loader) setFromVariable(key, name, text string) {
 	switch field := l.keys[key].field; field.Kind() {
 	case reflect.Map:
 		table, err := parseTable(text)
+		// In "Authorization: Basic dXNlcg==", the padding passes for a separator, and the credential for a name.
+		isHeaderLine := func(name string) bool { return strings.Contains(name, ":") && strings.Contains(name, " ") }
+		if slices.ContainsFunc(names(table), isHeaderLine) {
+			err = errNotATable
+		}
 		if err != nil {
 			l.Fault(name, key, err)
 			return

@@ -12,8 +12,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/weir-agent/weir/internal/format/redact"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/internal/redact"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/wab/record"
 )

@@ -10,8 +10,8 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/weir-agent/weir/internal/format/redact"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/internal/redact"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/otlp"
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -108,7 +109,9 @@ func (s *Sink) decode(ctx context.Context, r *record.Record) (otlp.Signal, []byt
 func passedOn(stored http.Header) http.Header {
 	header := http.Header{}
 	maps.Copy(header, stored)
-	maps.DeleteFunc(header, func(name string, _ []string) bool { return isOwnHeader(name) || describesHop(name) })
+	maps.DeleteFunc(header, func(name string, _ []string) bool {
+		return isOwnHeader(name) || describesHop(name) || name == storedhttp.Listed
+	})
 	return header
 }
 

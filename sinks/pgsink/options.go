@@ -142,7 +142,10 @@ func resolve(o Options) (Options, error) {
 	sqlsink.Dialect{
 		Section: section, Schemes: []string{"postgres", "postgresql"}, Qualifier: "schema", MaxNameBytes: maxNameBytes,
 		ParseURL: pgurl.Parse,
-		CheckURL: func(f *setting.Faults, u *url.URL) { pgurl.CheckOptions(f, section, u) },
+		CheckURL: func(f *setting.Faults, u *url.URL) {
+			pgurl.CheckOptions(f, section, u)
+			pgurl.CheckTLS(f, u, o.CAFile)
+		},
 	}.Check(f, sqlsink.Options{
 		URL: o.URL, Password: o.password(), Table: o.Table, Fields: o.Columns, TimeField: o.TimeField,
 		TimeZone: o.TimeZone,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/weir-agent/weir/sinks/internal/redact"
+	"github.com/weir-agent/weir/internal/format/redact"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 )
 

@@ -209,6 +209,8 @@ func (o *Options) checkEndpoint(f *setting.Faults) {
 		f.Add("endpoint", "is not a URL")
 	case u.Scheme != "http" && u.Scheme != "https":
 		f.Add("endpoint", "must start with http:// or https://")
+	case u.Scheme == "http" && o.CAFile != "":
+		f.Add("ca_file", "is set, but the endpoint is http, which has no TLS: use https, or remove ca_file")
 	case u.Hostname() == "":
 		f.Add("endpoint", "has no host")
 	case u.User != nil:

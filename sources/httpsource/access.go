@@ -5,11 +5,14 @@ import (
 	"crypto/subtle"
 	"crypto/tls"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
 // admit refuses requests that may come from a web page or that lack the token.
@@ -28,23 +31,37 @@ func (s *Source) admit(r *http.Request) error {
 }
 
 // checkToken refuses any token but the current one. While its file cannot be read, the last one stays
-// valid: a file may be there only during startup.
+// valid: a file may be there only during startup. An empty file revokes the token.
 func (s *Source) checkToken(token string) error {
 	got := sha256.Sum256([]byte(token))
 	want, err := s.token.Get()
+	if want == revoked {
+		return s.refuseRevoked("token_file")
+	}
 	if subtle.ConstantTimeCompare(got[:], want[:]) == 1 {
 		return nil
 	}
 	if err != nil { // the sender must not see the path in err
-		return refuse(http.StatusUnauthorized, "%s.token_file is empty or cannot be read, and the Authorization "+
+		return refuse(http.StatusUnauthorized, "%s.token_file cannot be read, and the Authorization "+
 			"header does not contain the token that it had before", s.section)
 	}
 	return refuse(http.StatusUnauthorized,
 		"the Authorization header does not contain the token of %s.token_file or token_env", s.section)
 }
 
+// refuseRevoked has the sender try again, because the file may be in the middle of a rewrite.
+func (s *Source) refuseRevoked(setting string) error {
+	return refuse(http.StatusServiceUnavailable, "%s.%s is empty, so the source accepts nobody", s.section, setting)
+}
+
+// revoked is what hashToken returns for an empty file. No token has that hash.
+var revoked [sha256.Size]byte
+
 func (o *Options) hashToken() ([sha256.Size]byte, error) {
 	token, err := o.token().Read()
+	if errors.Is(err, secret.ErrEmpty) {
+		return revoked, nil
+	}
 	return sha256.Sum256([]byte(strings.TrimSpace(token))), err
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/setting"
 )
 
 // Refusal describes a request or a connection that the source turned away.
@@ -29,6 +30,8 @@ type Refusal struct {
 	Peer   string
 	// Reason names the setting, if there is one. It may quote the sender.
 	Reason string
+	// Path is the request's path as Reason has it, without the segments that look like tokens.
+	Path string
 	// Signature is set if the source verifies signatures, and the sender has shown no valid one. It is "missing",
 	// "mismatch", "expired", or "unchecked" if the sender was refused for another reason first.
 	Signature string
@@ -65,9 +68,10 @@ func (s *Source) turnAway(w http.ResponseWriter, r *http.Request, err error) {
 		if known.isBusy {
 			s.count.busy.Add(1)
 		}
+		path := fmt.Sprintf("%.70s", setting.SafePath(r.URL.EscapedPath()))
 		seen := Refusal{
-			Status: status, Peer: r.RemoteAddr, Signature: known.signature,
-			Reason: fmt.Sprintf("%.10s %.70s: %s", r.Method, r.URL.EscapedPath(), known.text),
+			Status: status, Peer: r.RemoteAddr, Signature: known.signature, Path: path,
+			Reason: fmt.Sprintf("%.10s %s: %s", r.Method, path, known.text),
 		}
 		if isQuery(r) && seen.Signature == "" { // whatever else is wrong with it
 			seen.Status = http.StatusMethodNotAllowed

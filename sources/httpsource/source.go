@@ -84,7 +84,11 @@ func open(s *Source, addresses ...string) (*Source, error) {
 	o := &s.set
 	s.token = secret.Follow(o.hashToken, o.TokenFile)
 	s.certs = o.files().Follow()
-	if _, err := s.token.Get(); err != nil {
+	hash, err := s.token.Get()
+	if err == nil && hash == revoked {
+		err = fmt.Errorf("%s %w", o.TokenFile, secret.ErrEmpty)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%s.token_file: %w", s.section, err)
 	}
 	// Webhooks come under a public name, also if a proxy passes them to a loopback address.

@@ -119,7 +119,11 @@ func (s *Source) verify(request *webhook, claim signing.Claim, body []byte, enco
 	if err != nil {
 		return markUnchecked(err)
 	}
-	if failure := s.verifier.secrets.Verify(claim, content, time.Now()); failure != nil {
+	failure := s.verifier.secrets.Verify(claim, content, time.Now())
+	if s.verifier.secrets.IsRevoked() {
+		return s.refuseRevoked("signing_secret_file")
+	}
+	if failure != nil {
 		return refuseSignature(failure)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package httpsource
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -124,25 +125,57 @@ func TestSecretsRotateWithoutAReload(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	write("old words")
+	write("the old words of ours")
 	e := start(t, Options{SigningScheme: "github", SigningSecretFile: file})
 	for _, step := range []struct {
 		text      string
 		old, next int
 	}{
-		{"old words", 200, 401},
-		{"\ufeffold words \r\n\r\nnext\r\n", 200, 200},
-		{"next\n", 401, 200},
+		{"the old words of ours", 200, 401},
+		{"\ufeffthe old words of ours \r\n\r\nthe next words of ours\r\n", 200, 200},
+		{"the next words of ours\n", 401, 200},
 		{"\n", 401, 200},
 	} {
 		write(step.text)
-		wants := map[string]int{"next": step.next, "old": 401, "old words": step.old}
-		for _, secret := range []string{"next", "old", "old words"} { // a refusal makes the source check its file
+		wants := map[string]int{"the next words of ours": step.next, "old": 401, "the old words of ours": step.old}
+		for _, secret := range []string{"the next words of ours", "old", "the old words of ours"} { // a refusal makes the source check its file
 			want := wants[secret]
 			if got := e.do("POST", "/", event, signed(t, "github", secret)...); got.status != want {
 				t.Errorf("%q, signed with %q: got %d, want %d", step.text, secret, got.status, want)
 			}
 		}
+	}
+}
+
+func TestAnEmptiedFileClosesTheSource(t *testing.T) {
+	const secret = "the words of our choice"
+	file := filepath.Join(t.TempDir(), "secret")
+	write := func(text string) {
+		earlier := time.Now().Add(-time.Minute)
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), os.Chtimes(file, earlier, earlier)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, o := range []Options{{TokenFile: file}, {SigningScheme: "github", SigningSecretFile: file}} {
+		write(secret)
+		e := start(t, o)
+		want := func(when string, status int) {
+			t.Helper()
+			e.do("POST", "/", event, signed(t, "github", "wrong")...) // A refusal makes the source check its file.
+			got := e.do("POST", "/", event, signed(t, "github", secret, "Authorization", "Bearer "+secret)...)
+			if got.status != status {
+				t.Errorf("%+v, %s: got %d, want %d", o, when, got.status, status)
+			}
+		}
+		want("at first", 200)
+		write("\n")
+		want("emptied", 503)
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+		want("emptied and deleted", 503)
+		write(secret)
+		want("restored", 200)
 	}
 }
 

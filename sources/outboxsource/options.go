@@ -91,6 +91,9 @@ func (o *Options) Check() error {
 	f.If(!built, "url", "cannot be used, because PostgreSQL was left out of this build of weir (build tag "+
 		"nopostgres): use the full build")
 	checkURL(f, set.URL)
+	if u, err := pgurl.Parse(set.URL); err == nil {
+		pgurl.CheckTLS(f, u, set.CAFile)
+	}
 	set.login().Password.Check(f, "password")
 	set.login().TLS.Check(f)
 	checkTableName(f, "table", set.Table)

@@ -43,6 +43,9 @@ type Config struct {
 
 // Describe names the configuration file that a command has read, which is "" for none.
 func (c Config) Describe(file string) string {
+	if setting.IsMisplaced(file) {
+		return setting.SafeName(file)
+	}
 	return cmp.Or(file, c.textVariable(), "no file; defaults, variables and flags only")
 }
 
@@ -60,7 +63,7 @@ func (c Config) textVariable() string {
 // It returns "" if there is none.
 func (c Config) Unread(file string) string {
 	if variable := c.textVariable(); variable != "" && file != "" {
-		return fmt.Sprintf("%s was not read, because the file %s takes its place", variable, file)
+		return fmt.Sprintf("%s was not read, because the file %s takes its place", variable, c.Describe(file))
 	}
 	local, err := os.Stat(c.FileName)
 	if err != nil || local.IsDir() {

@@ -103,6 +103,9 @@ func (l *Loop) end(c *call, out []sinks.Outcome, now time.Time) {
 		deferral: c.deferral.Load(),
 		strict:   c.rule.Strict(),
 	})
+	if shown := c.shown.Load(); shown != nil {
+		v.shown = *shown
+	}
 	v.Permit = c.permit
 	v.Ended = now
 	v.RetryAfter = min(v.RetryAfter, l.sender.RetryAfterMax)

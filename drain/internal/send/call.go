@@ -29,6 +29,7 @@ type call struct {
 	moved     atomic.Int64 // the time from the start to the last progress
 	requested atomic.Bool  // AwaitRequest has been called
 	deferral  atomic.Pointer[Deferral]
+	shown     atomic.Pointer[shownReasons] // nil unless a reason may quote a record
 	finish    func(Result) pace.Failure
 }
 
@@ -104,7 +105,11 @@ func (c *call) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 		ctx, stop = context.WithDeadline(ctx, c.deadline())
 		defer stop()
 	}
-	return c.sender.sink.Deliver(ctx, b)
+	out := c.sender.sink.Deliver(ctx, b)
+	if shown := reasonsToShow(b.Records, out); shown != nil {
+		c.shown.Store(new(shown))
+	}
+	return out
 }
 
 func (c *call) retryAll(why string) []sinks.Outcome {

@@ -29,6 +29,8 @@ type Result struct {
 	WhyDiscarded string
 	Warning      string // that came with a success
 	slowDown     bool   // a success asked for fewer requests
+
+	shown shownReasons
 }
 
 // Deferral is a record that has not failed, but for which a function has no outcome yet. The records before it in the

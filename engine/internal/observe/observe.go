@@ -54,11 +54,11 @@ func Drain(log *slog.Logger, outages *Outages, a *account.Account) drain.Observe
 	}
 }
 
-// LastError returns the last delivery error of a shard or, for -1, of the requeued dead letters.
+// LastError returns the last delivery error of a shard or, for -1, of the requeued dead letters. It quotes no record.
 func LastError(st drain.Stats, shard int) string {
 	for _, s := range append(st.Shards, st.Requeued) {
 		if s.Shard == shard {
-			return s.LastError
+			return s.LastErrorRedacted
 		}
 	}
 	return ""

@@ -10,16 +10,31 @@ import (
 )
 
 // People save a secret with a label, as in "whsec_… live" or "STRIPE_SECRET = whsec_…". If the label counted as a
-// second secret, genuine requests would verify, and so would those of anyone who guesses the label. An entry that
-// can be guessed is therefore treated like this, unless it is the only one:
-//
-//	form          with a generated secret   without one
-//	textWords     ignored, with a warning   kept, with a warning
-//	textLines     kept, with a warning      kept, with a warning if it is short
-//	base64Words   an error, because no label is a valid secret
-//
-// With textLines, users choose the secrets, so a short one may be in use. With textWords, they can do so where
-// they run both ends, so a passphrase is kept too; see mayBePassphrase.
+// second secret, genuine requests would verify, and so would those of anyone who guesses the label. So only the entries
+// of the highest strength in a text are secrets. Several short ones are an error, because any of them may be the label.
+// With base64Words, every label is an error, because none is a valid secret.
+
+// strength says how hard an entry is to guess.
+type strength int
+
+const (
+	commonLabel strength = iota // such as "production"
+	shortText
+	passphrase // words and numbers
+	generated
+)
+
+func strengthOf(text string) strength {
+	switch {
+	case !isGuessable(text):
+		return generated
+	case labelSyntax.MatchString(text), labelWords.MatchString(text), reference.MatchString(text):
+		return commonLabel
+	case isShort(text):
+		return shortText
+	}
+	return passphrase
+}
 
 // minGeneratedChars is half the length of the shortest secret that a provider generates.
 const minGeneratedChars = 16
@@ -43,8 +58,6 @@ var (
 	// reference matches a URL, a path, a host, an email address, a remark in parentheses, and a variable's name.
 	reference = regexp.MustCompile(`^(?:[a-z]+:/)?/.*[/.]|\.(?:com|net|org|io)$|@[a-z\d.-]+\.[a-z]+$|^\(.*\)$|` +
 		`^[\pL_.-]+=$|^[A-Z\d_]+_(?:SECRET|KEY|TOKEN)$`)
-	// dateOrOrdinal matches the numbers with which people tell their labels apart.
-	dateOrOrdinal = regexp.MustCompile(dateAndTime.String() + `|\d{4}-\d\d-\d\d|[_-][vV]?\d$`)
 )
 
 func isShort(text string) bool { return utf8.RuneCountInString(text) < minGeneratedChars }
@@ -60,32 +73,6 @@ func isGuessable(text string) bool {
 	isPunctuation := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 	parts := strings.FieldsFunc(dateAndTime.ReplaceAllString(text, " "), isPunctuation)
 	return !slices.ContainsFunc(parts, func(part string) bool { return !namePart.MatchString(part) })
-}
-
-// isCommonLabel reports whether a guessable text is certainly a label. Any other may be a weak secret that its owner
-// has chosen, and must not fail a strict check.
-func isCommonLabel(text string) bool {
-	return labelSyntax.MatchString(text) || labelWords.MatchString(text)
-}
-
-// mayBePassphrase reports whether an entry is long, has its own line, and has none of the usual forms of a label.
-func (e entry) mayBePassphrase() bool {
-	if !e.isAlone || isShort(e.text) {
-		return false
-	}
-	unnumbered := dateOrOrdinal.ReplaceAllString(e.text, "-")
-	return !isCommonLabel(e.text) && !isCommonLabel(unnumbered) && !reference.MatchString(e.text)
-}
-
-// hasRoomForPassphrases reports whether the text stays valid if they count as secrets. If not, they must be labels.
-func hasRoomForPassphrases(entries []entry) bool {
-	secrets := 0
-	for _, e := range entries {
-		if !isGuessable(e.text) || e.mayBePassphrase() {
-			secrets++
-		}
-	}
-	return secrets <= maxSecrets
 }
 
 // hasAttachment reports whether a generated secret has come with quotes, a name or other text. All of it is the key.
@@ -109,10 +96,8 @@ type Warning struct {
 }
 
 const (
-	ignoredLabel = "has a word that looks like a label, and weir ignores it: keep only the secrets, one on each line"
-	keptLabel    = "has what looks like a label, but it counts as a secret, which anyone may guess: remove it, or " +
-		"replace it with a random secret"
-	attachment = "has quotes, a name or other text that counts as a part of the secret: keep only the secret, as the " +
+	ignoredLabel = "has what looks like a label, and weir ignores it: keep only the secrets, one on each line"
+	attachment   = "has quotes, a name or other text that counts as a part of the secret: keep only the secret, as the " +
 		"provider shows it"
 )
 
@@ -127,13 +112,12 @@ func (f secretForm) review(entries []entry) (secrets []entry, warnings []Warning
 	if f == base64Words {
 		return entries, nil
 	}
-	hasGenerated := slices.ContainsFunc(entries, func(e entry) bool { return !isGuessable(e.text) })
-	keepsPassphrases := hasRoomForPassphrases(entries)
+	strongest := commonLabel
 	for _, e := range entries {
-		looksLikeLabel := isShort(e.text) || hasGenerated && isGuessable(e.text)
-		isLabel := looksLikeLabel && len(entries) > 1
-		isPassphrase := keepsPassphrases && e.mayBePassphrase()
-		isIgnored := isLabel && !isPassphrase && hasGenerated && f == textWords && !f.isComment(e.text)
+		strongest = max(strongest, strengthOf(e.text))
+	}
+	for _, e := range entries {
+		isIgnored := strengthOf(e.text) < strongest && !f.isComment(e.text) // Parse refuses a comment.
 		if !isIgnored {
 			secrets = append(secrets, e)
 		}
@@ -141,8 +125,6 @@ func (f secretForm) review(entries []entry) (secrets []entry, warnings []Warning
 		switch {
 		case isIgnored:
 			warnings = append(warnings, Warning{Text: place + ignoredLabel})
-		case isLabel:
-			warnings = append(warnings, Warning{Text: place + keptLabel})
 		case hasAttachment(e.text):
 			warnings = append(warnings, Warning{Text: place + attachment})
 		}

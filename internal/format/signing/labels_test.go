@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+	"unicode"
 
 	"github.com/weir-agent/weir/internal/format/signing"
 )
@@ -24,6 +26,7 @@ func accepts(t *testing.T, scheme, file, secret string) bool {
 var generatedSecrets = map[string]string{
 	"stripe":  "whsec_Zk3vQ9wLx0TbR7cYh2MnA5sDe8GuJ1pW",
 	"shopify": "5b1f0c9e7d3a48b6a2e4f8091c7d6e35",
+	"github":  "9d2c41f7b08e53a6c1d4e7f20b9a8c35",
 	"slack":   "c04e8a17f9b2d653e1a7b0c4d8f29365",
 	"paddle":  "pdl_ntfset_01hq4x7m2k9v5t8w3r6y0z1b4c_Jd8+Lq2vN5xT7/aK0mR3sW6yB9eH1cF4",
 }
@@ -40,13 +43,22 @@ func TestALabelIsNoSecret(t *testing.T) {
 			"billing_endpoint_eu=\n%s", "billing-endpoint-eu: \n%s", "[billing-endpoint-eu]\n%s", "%s\n(billing-endpoint-eu)",
 			"https://shop.example.com/webhooks/v2\n%s", "%s\n2026-09-21T14:13:20Z", "%s\nops-team@example.com",
 			"production-2026-09-21\n%s", "--------------------\n%s", "hooks.shop.example.com\n%s", "/webhooks/billing/v2\n%s",
+			"acme-billing-endpoint\n%s", "our billing endpoint in europe\n%s",
 			"%s" + strings.Repeat("\nmore-lines-than-secrets", 8),
 		} {
 			file := fmt.Sprintf(form, secret)
+			isOnItsOwnLine := slices.Contains(strings.FieldsFunc(file, unicode.IsControl), secret) && !strings.Contains(file, "\t")
+			if scheme == "github" && !isOnItsOwnLine { // Its secrets may have spaces.
+				continue
+			}
 			if !accepts(t, scheme, file, secret) {
 				t.Errorf("%s, %q: the secret is refused", scheme, file)
 			}
-			for word := range strings.FieldsSeq(strings.NewReplacer("%s", " ", ",", " ").Replace(form)) {
+			rest := strings.NewReplacer("%s", " ", ",", " ").Replace(form)
+			for _, word := range append(strings.Fields(rest), strings.FieldsFunc(form, unicode.IsControl)...) {
+				if strings.Contains(word, "%s") || scheme != "github" && strings.Contains(word, " ") {
+					continue
+				}
 				if accepts(t, scheme, file, word) {
 					t.Errorf("%s, %q: %q verifies", scheme, file, word)
 				}
@@ -59,26 +71,20 @@ func TestALabelIsNoSecret(t *testing.T) {
 	}
 }
 
-func TestALongSecretOnItsOwnLineIsNoLabel(t *testing.T) {
-	for _, scheme := range []string{"stripe", "shopify", "paddle", "slack", "github"} {
-		for _, chosen := range []string{
-			"correct-horse-battery-staple-and-a-cat", "CorrectHorseBatteryStaple2024", "old_secret_of_the_shop",
-			"PURPLE_MONKEY_DISHWASHER", "correct.horse.battery.staple", "grüße-aus-köln-am-rhein!", "sixteen-letters!",
-			"Summer@Lake.House2024", "1234-5678-9012-3456",
-		} {
-			for _, form := range []string{
-				"%s\n%s", "%[2]s\n%[1]s\n", "\ufeff%s\r\n%s\r\n", "%s\r%s", "\n  %s \t\u00a0\n\n%s", "%[2]s\n\ufeff%[1]s",
-			} {
-				file := fmt.Sprintf(form, chosen, paddedSecret)
-				if !accepts(t, scheme, file, chosen) || !accepts(t, scheme, file, paddedSecret) {
-					t.Errorf("%s, %q: a source refuses one of the secrets", scheme, file)
-				}
-				isFirst := strings.Index(file, chosen) < strings.Index(file, paddedSecret)
-				signs := isFirst || scheme == "stripe"
-				if signs && !accepts(t, scheme, chosen, file) {
-					t.Errorf("%s, %q: a sink does not sign with the chosen secret", scheme, file)
-				}
-			}
+func TestALabelBesideAChosenSecretIsNoSecret(t *testing.T) {
+	for file, secret := range map[string]string{
+		"production\nhunter2":                            "hunter2",
+		"acme\ncorrect horse battery staple":             "correct horse battery staple",
+		"GITHUB_WEBHOOK_SECRET\ncorrect-horse-battery-2": "correct-horse-battery-2",
+	} {
+		label, _, _ := strings.Cut(file, "\n")
+		if !accepts(t, "github", file, secret) || accepts(t, "github", file, label) {
+			t.Errorf("%q: the secret is refused, or the label verifies", file)
+		}
+	}
+	for scheme, file := range map[string]string{"github": "acme\nhunter2", "stripe": "correct horse battery staple"} {
+		if _, err := signing.Parse(file, signing.Named(scheme)); err == nil {
+			t.Errorf("%s: each word of %q is a secret", scheme, file)
 		}
 	}
 }
@@ -91,12 +97,8 @@ func TestWhatMayBeASecretStaysOne(t *testing.T) {
 		{"stripe", "test", "test", ""},
 		{"stripe", paddedSecret + " whsec_test_secret_of_ours", "whsec_test_secret_of_ours", ""},
 		{"stripe", "old-secret-of-the-shop\nnew-secret-of-the-shop", "old-secret-of-the-shop", ""},
-		{"stripe", "hunter2 live", "live", "line 1 has what looks like a label"},
 		{"github", "correct horse battery staple", "correct horse battery staple", ""},
 		{"github", "k3!x9Qz7$Lm2@vB8\n" + paddedSecret, "k3!x9Qz7$Lm2@vB8", ""},
-		{"github", paddedSecret + "\n\ntest", "test", "line 3 has what looks like a label"},
-		{"github", "#production\n" + paddedSecret, "#production", "line 1 has what looks like a label"},
-		{"github", "GitHub webhook secret:\n" + paddedSecret, "GitHub webhook secret:", "line 1 has what looks like"},
 		{"github", paddedSecret + " live", paddedSecret + " live", "line 1 has quotes, a name or other text"},
 		{"stripe", "HOOK=" + paddedSecret, "HOOK=" + paddedSecret, "line 1 has quotes"},
 		{"slack", "SLACK_SECRET=" + slackSum, "SLACK_SECRET=" + slackSum, "line 1 has quotes"},

@@ -40,9 +40,8 @@ func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\ufeff' }
 
 // entry is a word or a line of a text, which is a secret unless it is a label.
 type entry struct {
-	text    string
-	line    int  // from 1
-	isAlone bool // on its line
+	text string
+	line int // from 1
 }
 
 func (f secretForm) split(text string) (entries []entry) {
@@ -54,7 +53,7 @@ func (f secretForm) split(text string) (entries []entry) {
 		}
 		for _, part := range parts {
 			if part != "" {
-				entries = append(entries, entry{text: part, line: i + 1, isAlone: len(parts) == 1})
+				entries = append(entries, entry{text: part, line: i + 1})
 			}
 		}
 	}
@@ -80,6 +79,9 @@ func Parse(text string, scheme *Scheme) (*Signer, error) {
 		}
 		s.keys = append(s.keys, newKey(key))
 		s.secrets = append(s.secrets, hidden)
+	}
+	if len(list) > 1 && strengthOf(list[0].text) <= shortText {
+		return nil, errors.New("has several short words or lines, and any of them may be a label: keep only the secret")
 	}
 	return s, nil
 }

@@ -1,6 +1,8 @@
 package signing
 
 import (
+	"errors"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -13,8 +15,13 @@ const checkInterval = time.Second
 // revocationDelay is how long a removed secret may still verify a request.
 const revocationDelay = 10 * time.Millisecond
 
+// rewriteTime is how long a file may be empty before that revokes its secrets. An editor or a shell empties a file
+// before it writes, and some senders never retry.
+const rewriteTime = time.Second
+
 // Source follows the secrets in a file or a variable. It is safe for concurrent use.
 type Source struct {
+	file string
 	live *secret.Live[*Signer]
 	last atomic.Pointer[check]
 }
@@ -24,6 +31,8 @@ type check struct {
 	signer *Signer
 	err    error
 	at     time.Time
+	// emptiedAt is when the file was emptied. It is zero if the file has had valid secrets since.
+	emptiedAt time.Time
 }
 
 // Follow reads the secrets, and returns their source.
@@ -42,7 +51,7 @@ func Follow(from secret.Text, scheme *Scheme) (*Source, error) {
 		previous = signer
 		return signer, nil
 	}
-	s := &Source{live: secret.Follow(load, from.File)}
+	s := &Source{file: from.File, live: secret.Follow(load, from.File)}
 	if _, err := s.Reload(); err != nil {
 		return nil, err
 	}
@@ -70,6 +79,27 @@ func (s *Source) Verify(c Claim, body []byte, now time.Time) *Failure {
 	return failure
 }
 
+// IsRevoked reports whether the file was emptied, as of the last call of Verify. Its result then does not count.
+func (s *Source) IsRevoked() bool {
+	emptiedAt := s.last.Load().emptiedAt
+	return !emptiedAt.IsZero() && time.Since(emptiedAt) >= rewriteTime
+}
+
+// emptiedAt returns check.emptiedAt for a look that has the result err, and follows last, which may be nil.
+func (s *Source) emptiedAt(last *check, err error) time.Time {
+	switch {
+	case err == nil || last == nil:
+		return time.Time{}
+	case !last.emptiedAt.IsZero() || !errors.Is(err, secret.ErrEmpty):
+		return last.emptiedAt
+	}
+	path, _ := secret.Path(s.file) // The file has been read.
+	if info, err := os.Stat(path); err == nil && info.ModTime().Before(time.Now()) {
+		return info.ModTime()
+	}
+	return time.Now()
+}
+
 func (s *Source) checkedWithin(interval time.Duration) (*Signer, error) {
 	last := s.last.Load()
 	if time.Since(last.at) < interval {
@@ -84,7 +114,8 @@ func (s *Source) Reload() (*Signer, error) {
 		last := s.last.Load()
 		signer, err := s.live.Get()
 		// A concurrent call may have read the file earlier, so the one that loses the race looks again.
-		if s.last.CompareAndSwap(last, &check{signer: signer, err: err, at: time.Now()}) {
+		next := &check{signer: signer, err: err, at: time.Now(), emptiedAt: s.emptiedAt(last, err)}
+		if s.last.CompareAndSwap(last, next) {
 			return signer, err
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Listed is the header in which the HTTP source names the headers that Redact must leave whole, because the user has
-// listed them. It is part of the record, since neither a hub nor a replay has the source's configuration. Like
-// VerifiedID, it is never taken from a sender, or replayed.
+// Listed is the header in which the HTTP source names the headers that Redact and WithoutCredentials must leave whole,
+// because the user has listed them. It is part of the record, since neither a hub nor a replay has the source's
+// configuration. Like VerifiedID, it is never taken from a sender, or replayed.
 const Listed = "X-Weir-Listed"
 
 // These match names in lower case.
@@ -102,12 +102,10 @@ func isCredential(value string) bool {
 // requests are stored without it.
 func (r *Request) MarkListed(names []string) {
 	path, _, _ := strings.Cut(r.Target, "?")
-	if IsOTLP(path) { // its items have no headers
-		return
-	}
 	for _, name := range names {
-		isRedacted := !slices.Equal(Redact(r.Header, name, r.Target), r.Header[name])
-		if isRedacted && !isNeverArchived(name) {
+		isArchived := !IsOTLP(path) && !isNeverArchived(name) // The items of OTLP have no headers.
+		isRedacted := isArchived && !slices.Equal(Redact(r.Header, name, r.Target), r.Header[name])
+		if isRedacted || isSenderCredential(name, r.Header[name]) {
 			r.Header[Listed] = append(r.Header[Listed], name)
 		}
 	}

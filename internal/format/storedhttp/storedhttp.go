@@ -66,6 +66,15 @@ type Request struct {
 // Is reports whether a record claims to be a stored request, of any version.
 func Is(record []byte) bool { return formOf(record) != "" }
 
+// Find returns the end of data that begins with a stored request, such as the one in an envelope, or nil.
+func Find(data []byte) []byte {
+	start := bytes.Index(data, []byte(prefix))
+	if start < 0 {
+		return nil
+	}
+	return data[start:]
+}
+
 // formOf returns the format that a stored request names, or "" if record is not one. In every
 // version, the name is a short text at the start of a short array.
 func formOf(record []byte) string {

@@ -39,10 +39,6 @@ func (r resolution) apply(u *URL, text string) error {
 	translate := r.translator()
 	d, err := translate(text)
 	if r.takesAsItIs(text, d, err) {
-		if d.HasDriverOptions {
-			u.Notes = []string{"the URL has another driver's options, which go to the server as they are: to have " +
-				"them translated, give the URL through " + EnvKey}
-		}
 		if r.from == FileKey {
 			u.CheckFile = func(next string) error { return errorUnless(strings.TrimSpace(next) == text) }
 		}
@@ -150,21 +146,8 @@ func (r resolution) takesAsItIs(text string, d pasted.Destination, err error) bo
 		return nameWithAt.MatchString(text)
 	case d.Text("bucket") != "":
 		return r.text("bucket") != ""
-	case r.from == r.Key && !onlyDropsOptions(text, d):
-		// Some poolers ignore an option such as schema. Its translation would send a working sink's rows elsewhere.
-		return true
 	}
 	return !d.HasDriverOptions
-}
-
-// onlyDropsOptions reports whether d has no setting and no option that text does not have in the same form.
-func onlyDropsOptions(text string, d pasted.Destination) bool {
-	optionsOf := func(url string) []string {
-		_, query, _ := strings.Cut(url, "?")
-		return strings.FieldsFunc(query, func(r rune) bool { return r == '&' })
-	}
-	isNew := func(option string) bool { return !slices.Contains(optionsOf(text), option) }
-	return len(d.Settings) == 1 && d.Schema == "" && !slices.ContainsFunc(optionsOf(d.Text("url")), isNew)
 }
 
 // protectedKeys must not differ from what the URL says, because that would weaken TLS or send its password with another

@@ -67,8 +67,6 @@ func (t *translation) http() error {
 				"clickhouse://USER:PASSWORD@HOST:9440/DATABASE?secure=true, or add ?query=INSERT+INTO+TABLE+FORMAT+JSONEachRow")
 		}
 		query = t.cutQueryLogin(query, "user", "password")
-	case "elasticsearch":
-		t.Set("added_fields", "auto") // without it, config check asks about the fields of an older index
 	case "influxdb":
 		query = t.cutQueryLogin(query, "u", "p")
 	case "splunk":

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -30,6 +31,9 @@ func (l Login) Config() (*pgx.ConnConfig, error) {
 			err = e.Unwrap() // omit the URL
 		}
 		return nil, fmt.Errorf("url: %w", err)
+	}
+	if l.TLS.CAFile != "" && allowsPlainText(&config.Config) {
+		return nil, errors.New("ca_file: is set, but a Unix socket has no TLS: use a host name, or remove ca_file")
 	}
 	if l.Password.Set() {
 		config.Password = password
@@ -91,4 +95,9 @@ func useFiles(config *pgconn.Config, files *tls.Config) {
 			c.Certificates = files.Certificates
 		}
 	}
+}
+
+func allowsPlainText(config *pgconn.Config) bool {
+	isPlain := func(other *pgconn.FallbackConfig) bool { return other.TLSConfig == nil }
+	return config.TLSConfig == nil || slices.ContainsFunc(config.Fallbacks, isPlain)
 }

@@ -34,6 +34,15 @@ func CheckOptions(f *setting.Faults, section string, u *url.URL) {
 	}
 }
 
+// CheckTLS refuses a URL that allows a connection without TLS, although caFile asks to verify the server.
+func CheckTLS(f *setting.Faults, u *url.URL, caFile string) {
+	for _, mode := range u.Query()["sslmode"] {
+		requiresTLS := mode == "" || mode == "require" || mode == "verify-ca" || mode == "verify-full"
+		f.If(caFile != "" && !requiresTLS, "ca_file", "is set, but the sslmode of the URL allows plain text: remove "+
+			"sslmode from the URL, or remove ca_file")
+	}
+}
+
 // Parse parses a URL that may list several comma-separated hosts, which net/url does not always
 // accept. It keeps only the first host.
 func Parse(text string) (*url.URL, error) {

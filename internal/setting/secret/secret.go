@@ -19,6 +19,9 @@ import (
 	"github.com/weir-agent/weir/internal/system/secretfile"
 )
 
+// ErrEmpty is the error for a file that has only white space.
+var ErrEmpty = errors.New("is empty")
+
 // Text is the source of a password or token: a file, an environment variable, or neither.
 type Text struct{ File, Env string }
 
@@ -89,7 +92,7 @@ func ReadFile(name string) ([]byte, error) {
 		return nil, err
 	}
 	if len(bytes.TrimSpace(data)) == 0 {
-		return nil, fmt.Errorf("%s is empty", path)
+		return nil, fmt.Errorf("%s %w", path, ErrEmpty)
 	}
 	return data, nil
 }

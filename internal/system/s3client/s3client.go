@@ -80,9 +80,11 @@ func New(ctx context.Context, o Options) (Client, error) {
 		MaxResponseHeaderBytes: MaxResponseHeaderBytes,
 		DisableCompression:     true, ExpectContinueTimeout: time.Second,
 	}
+	hasAuthorities := o.TLS != nil && o.TLS.RootCAs != nil
+	cfg.Credentials = WithoutOutput(cfg.Credentials)
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		so.HTTPClient = &http.Client{
-			Transport:     bufferingTransport{next: transport, maxBytes: o.MaxResponseBytes},
+			Transport:     bufferingTransport{next: transport, maxBytes: o.MaxResponseBytes, needsTLS: hasAuthorities},
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		}
 		so.Retryer = aws.NopRetryer{} // Only the caller retries.
@@ -138,9 +140,13 @@ func WithMaxResponseBytes(ctx context.Context, n int64) context.Context {
 type bufferingTransport struct {
 	next     http.RoundTripper
 	maxBytes int64
+	needsTLS bool
 }
 
 func (b bufferingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if b.needsTLS && r.URL.Scheme != "https" { // The endpoint comes from the environment or the profile.
+		return nil, errors.New("ca_file is set, but the endpoint is http, which has no TLS: use https, or remove ca_file")
+	}
 	resp, err := b.next.RoundTrip(r)
 	if err != nil {
 		return nil, err

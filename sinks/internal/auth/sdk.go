@@ -17,6 +17,7 @@ import (
 	"github.com/aws/smithy-go/encoding/httpbinding"
 	"github.com/aws/smithy-go/logging"
 
+	"github.com/weir-agent/weir/internal/system/s3client"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -63,7 +64,7 @@ func (k *Keys) Get(ctx context.Context) (key Key, err error) {
 		chain = &loaded
 		k.chain.Store(chain)
 	}
-	c, err := chain.Credentials.Retrieve(limited)
+	c, err := s3client.WithoutOutput(chain.Credentials).Retrieve(limited)
 	switch {
 	case ctx.Err() != nil:
 		return Key{}, context.Cause(ctx)

@@ -39,13 +39,7 @@ func Response(resp *http.Response, body []byte) string {
 }
 
 func withoutSecrets(u *url.URL) string {
-	segments := strings.Split(u.EscapedPath(), "/")
-	for i, segment := range segments {
-		if setting.LooksSecret(segment) {
-			segments[i] = "(hidden)"
-		}
-	}
-	return (&url.URL{Scheme: u.Scheme, Host: u.Host}).String() + strings.Join(segments, "/")
+	return (&url.URL{Scheme: u.Scheme, Host: u.Host}).String() + setting.SafePath(u.EscapedPath())
 }
 
 // isHTML looks at the body too, because many frameworks call any text HTML.

@@ -196,6 +196,29 @@ func startCases() []startCase {
 			name: "keys: placeholder", verdict: refusedHere, mention: "hex digits",
 			config: "wab.key_env = 'KEY'", env: "KEY=x",
 		},
+		{name: "keys: no variable", verdict: refusedAnywhere, mention: "not set", config: "wab.key_env = 'KEY'"},
+		{name: "keys: empty variable", verdict: refusedAnywhere, mention: "is empty", env: "WEIR_WAB_KEY_FILE="},
+		{name: "data: in a variable", verdict: refusedAnywhere, mention: "not expanded", config: "wab.dir = '${STATE}'"},
+		{
+			name: "signing: open source", verdict: refusedAnywhere, mention: "allow_unauthenticated", env: "SECRET=x",
+			config: httpOnPort + httpSink + "signing_scheme = 'github'\nsigning_secret_env = 'SECRET'",
+		},
+		{
+			name: "postgres: CA without TLS", verdict: refusedAnywhere, mention: "plain text",
+			config: "sink.type = 'postgres'\n[sink.postgres]\nurl = 'postgres://SERVER?sslmode=prefer'\nca_file = 'cert.pem'",
+		},
+		{
+			name: "postgres: CA for a socket", verdict: refusedHere, mention: "has no TLS",
+			config: "sink.type = 'postgres'\n[sink.postgres]\nurl = 'postgres:///db?host=/run'\nca_file = 'cert.pem'",
+		},
+		{
+			name: "outbox: CA without TLS", verdict: refusedAnywhere, mention: "plain text",
+			config: httpSink + "[source.outbox]\nurl = 'postgres://SERVER?sslmode=allow'\ndone = 'delete'\nca_file = 'cert.pem'",
+		},
+		{
+			name: "s3: CA without TLS", verdict: refusedAnywhere, mention: "has no TLS",
+			config: "sink.type = 's3'\n[sink.s3]\nbucket = 'records'\nendpoint = 'http://SERVER'\nca_file = 'cert.pem'",
+		},
 		{
 			name: "keys: no program", verdict: refusedHere, mention: "key_command",
 			config: "wab.key_command = ['./none']",

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/engine/handoff"
@@ -290,6 +291,7 @@ type Drain struct {
 	RequestRecords int        `json:"request_records,omitempty"`
 	InFlight       int        `json:"batches_in_flight"`
 	LastError      string     `json:"last_error,omitempty"`
+	LoggedError    string     `json:"-"`                     // LastError without the values of records
 	LastStatus     int        `json:"last_status,omitempty"` // the endpoint's code for LastError
 	LastErrorTime  *time.Time `json:"last_error_time,omitempty"`
 	NextAttempt    *time.Time `json:"next_attempt,omitempty"`
@@ -435,6 +437,18 @@ type Refusal struct {
 	Unrouted bool `json:"unrouted,omitempty"`
 	// Signature is set if the sender has shown no valid signature: see httpsource.Refusal.
 	Signature string `json:"signature,omitempty"`
+	// Path is the part of Reason that is the request's path, or "".
+	Path string `json:"-"`
+}
+
+// WithoutPath returns a copy of r whose Reason lacks the path. r may be nil.
+func (r *Refusal) WithoutPath() *Refusal {
+	if r == nil || r.Path == "" {
+		return r
+	}
+	public := *r
+	public.Reason = strings.Replace(r.Reason, " "+r.Path, "", 1)
+	return &public
 }
 
 // Bucket counts the durations above the previous bucket's bound and at most Upto. Upto is 0 in the

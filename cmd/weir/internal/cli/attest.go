@@ -21,7 +21,7 @@ func newSegmentAttest(s streams) *cobra.Command {
 			"entries. Store the head on another machine. Later, weir segment verify --chain --head detects any " +
 			"change up to that head. Requires wab.attest.",
 	}
-	withDataDir(cmd, func(dir dataDir, _ []string) error {
+	withDataDirUndecrypted(cmd, func(dir dataDir, _ []string) error {
 		return eachShard(dir, func(shard int) error {
 			c, err := chain.Read(dir, segfile.ShardDir(shard))
 			if err != nil {

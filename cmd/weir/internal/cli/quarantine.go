@@ -23,7 +23,7 @@ func newQuarantine(s streams) *cobra.Command {
 func newQuarantineList(s streams) *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the damage reports", Example: "  weir quarantine list"}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line")
-	withDataDir(cmd, func(dir dataDir, _ []string) error {
+	withDataDirUndecrypted(cmd, func(dir dataDir, _ []string) error {
 		all, err := quarantine.List(dir)
 		if err != nil {
 			return err
@@ -68,7 +68,7 @@ func newQuarantineShow(s streams) *cobra.Command {
 		Example: "  weir quarantine show \"$(weir quarantine list --json | jq -r .name | head -1)\"",
 		Args:    cobra.ExactArgs(1),
 	}
-	withDataDir(cmd, func(dir dataDir, args []string) error {
+	withDataDirUndecrypted(cmd, func(dir dataDir, args []string) error {
 		q, err := findReport(dir.Dir, args[0])
 		if err != nil {
 			return err

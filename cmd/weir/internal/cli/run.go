@@ -82,9 +82,6 @@ func newRun(s streams) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg, err := load()
 		if err != nil {
-			for _, text := range cfg.Warnings { // such as a literal ${URL}, which explains the error
-				fmt.Fprintln(s.err, "warning:", text)
-			}
 			return filesystem.CurrentSandbox().Explain(err)
 		}
 		return run(cmd.Context(), s, cfg, load)

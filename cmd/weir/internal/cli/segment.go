@@ -33,6 +33,22 @@ type dataDir struct {
 
 // withDataDir makes cmd call run with the configured data directory, opened for reading.
 func withDataDir(cmd *cobra.Command, run func(dir dataDir, args []string) error) {
+	withCodec(cmd, (*config.WAB).Codec, run)
+}
+
+// withDataDirUndecrypted is like withDataDir for a command that shows no record, and so works without the key's variable.
+func withDataDirUndecrypted(cmd *cobra.Command, run func(dir dataDir, args []string) error) {
+	withCodec(cmd, func(w *config.WAB) (*segment.Codec, error) {
+		if w.CheckKeyVariable() != nil {
+			return w.CodecWith(nil)
+		}
+		return w.Codec()
+	}, run)
+}
+
+func withCodec(cmd *cobra.Command, codecOf func(*config.WAB) (*segment.Codec, error),
+	run func(dir dataDir, args []string) error,
+) {
 	load := configFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		cfg, err := load()
@@ -44,7 +60,7 @@ func withDataDir(cmd *cobra.Command, run func(dir dataDir, args []string) error)
 			return fmt.Errorf("data directory: %w", err)
 		}
 		defer dir.Close() // read-only
-		codec, err := cfg.WAB.Codec()
+		codec, err := codecOf(&cfg.WAB)
 		if err != nil {
 			return err
 		}
@@ -119,7 +135,7 @@ func newSegmentList(s streams) *cobra.Command {
 		Example: "  weir segment list --data-dir /var/lib/weir",
 	}
 	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line")
-	withDataDir(cmd, func(dir dataDir, _ []string) error {
+	withDataDirUndecrypted(cmd, func(dir dataDir, _ []string) error {
 		enc := json.NewEncoder(s.out)
 		w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
 		if !*asJSON {
@@ -151,7 +167,7 @@ func newSegmentInspect(s streams) *cobra.Command {
 		Example: "  weir segment inspect shard_00/seg_00000001-0123456789abcdef.wab.sealed",
 		Args:    cobra.MinimumNArgs(1),
 	}
-	withDataDir(cmd, func(dir dataDir, args []string) error {
+	withDataDirUndecrypted(cmd, func(dir dataDir, args []string) error {
 		enc := json.NewEncoder(s.out)
 		enc.SetIndent("", "  ")
 		return forEachSegment(dir, args, func(i segfile.Info) error { return enc.Encode(rowOf(i)) })

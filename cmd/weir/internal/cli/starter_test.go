@@ -76,7 +76,6 @@ func TestWarningsFailOnlyAStrictCheck(t *testing.T) {
 		"[sink]\n" + http + "[sink.kafka]\ntopic = 'a'":                        "has no effect",
 		"[sink]\n" + http + "headers = { Authorization = 'hunter2 ${TOKEN}' }": ":5: sink.http.headers: contains ${TOKEN}",
 		"[[sink]]\n" + http + "headers = { A = 'x${hunter2}' }":                "header_env",
-		"[wab]\ndir = '${HOME:-.}/weir'":                                       "WEIR_WAB_DIR",
 	} {
 		must(t, os.WriteFile("weir.toml", []byte(text), 0o600))
 		wantOutput(t, 0, want, "config", "check", "--config", "weir.toml")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -88,4 +89,27 @@ func logBegin(log *slog.Logger, s subject, c admin.Condition) {
 		c.Remedy = "For the order keys and what to do, run: weir status"
 	}
 	log.Log(context.Background(), level, message, append(s.attrs(), "why", c.Fact, "remedy", c.Remedy)...)
+}
+
+// ForLog returns the conditions of st without the values of records, which an endpoint's answer may quote.
+func ForLog(st *admin.Status) []admin.Condition {
+	var pairs []string
+	add := func(d *admin.Drain) {
+		if d.LastError != d.LoggedError {
+			pairs = append(pairs, strings.TrimRight(d.LastError, ":. "), strings.TrimRight(d.LoggedError, ":. "))
+		}
+	}
+	for i := range st.Sinks {
+		add(&st.Sinks[i].Requeued)
+		for j := range st.Sinks[i].Shards {
+			add(&st.Sinks[i].Shards[j].Drain)
+		}
+	}
+	redactor := strings.NewReplacer(pairs...)
+	logged := slices.Clone(st.Conditions)
+	for i := range logged {
+		logged[i].Fact = redactor.Replace(logged[i].Fact)
+		logged[i].Remedy = redactor.Replace(logged[i].Remedy)
+	}
+	return logged
 }

@@ -82,6 +82,8 @@ type WAB struct {
 	Key         secret.Text
 	KeyCommand  []string // prints the keys
 	Attest      bool
+
+	secretVariables []string // are kept from KeyCommand
 }
 
 // Drain is the [drain] section.
@@ -187,8 +189,8 @@ func (c *Config) Declare(s *setting.Set) {
 	runtime.Int("gogc", &c.Runtime.GOGC, 200, "How much the heap may grow between garbage collections, in percent. "+
 		"0: use GOGC, or 100 if it is not set. -1: collect only at memory_limit.").Between(-1, 1<<20)
 	runtime.Size("memory_limit", &c.Runtime.MemoryLimit, 256<<20,
-		"Soft memory limit for the garbage collector. 0: use GOMEMLIMIT, or no limit if it is not set. In a hub, "+
-			"the default is 208 MiB, and otherwise 160 MiB with an outbox.")
+		"Soft memory limit for the garbage collector. 0: use GOMEMLIMIT, or no limit if it is not set. The default "+
+			"is 0 if GOMEMLIMIT is set, or else 208 MiB in a hub, and 160 MiB with an outbox.")
 }
 
 func (w *WAB) declare(s *setting.Section) {
@@ -232,7 +234,8 @@ func (w *WAB) declare(s *setting.Section) {
 		"turning encryption on or off needs a restart."
 	s.Key("key_file").Summary = "" // the rules for other secrets do not apply
 	s.Texts("key_command", &w.KeyCommand, nil, "Program that prints the keys, with its arguments, like [\"vault\", "+
-		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup and on reload.")
+		"\"kv\", \"get\", \"-field=key\", \"secret/weir\"]. weir runs it at startup and on reload, without the "+
+		"variables that hold weir's own secrets.")
 	s.Bool("attest", &w.Attest,
 		"Keep a tamper-evident hash chain of sealed segments. This costs one extra read of each segment.")
 }
@@ -278,8 +281,30 @@ const hubMemoryLimit = 208 << 20
 // keyCommandTimeout limits how long wab.key_command may run.
 const keyCommandTimeout = 30 * time.Second
 
+// CheckKeyVariable fails if key_env names a variable that has no key. It is no part of Config.Check, because an
+// operator's shell often lacks the variable, and most commands need no key.
+func (w *WAB) CheckKeyVariable() error {
+	if w.Key.Env == "" || strings.TrimSpace(os.Getenv(w.Key.Env)) != "" {
+		return nil
+	}
+	return fmt.Errorf("wab.key_env: the variable %s is empty or not set: set it to a key of %d hex digits",
+		setting.SafeName(w.Key.Env), 2*segment.KeyBytes)
+}
+
+// secretVariables returns the variables that hold weir's secrets. Those of AWS are not among them, because a key command
+// that calls AWS uses the same credentials.
+func secretVariables(l *setting.Loader) []string {
+	readByLibraries := []string{
+		"PGPASSWORD", "PGSSLPASSWORD", "OTEL_EXPORTER_OTLP_HEADERS", "OTEL_EXPORTER_OTLP_METRICS_HEADERS",
+	}
+	return append(l.SecretVariables(), readByLibraries...)
+}
+
 // keyText returns the keys as text, or "" if none are configured.
 func (w *WAB) keyText() (string, error) {
+	if err := w.CheckKeyVariable(); err != nil {
+		return "", err
+	}
 	if len(w.KeyCommand) == 0 {
 		text, err := w.Key.Read()
 		if err != nil {
@@ -290,6 +315,10 @@ func (w *WAB) keyText() (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), keyCommandTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, w.KeyCommand[0], w.KeyCommand[1:]...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(pair string) bool {
+		name, _, _ := strings.Cut(pair, "=")
+		return slices.Contains(w.secretVariables, name)
+	})
 	cmd.Stderr = os.Stderr
 	cmd.WaitDelay = time.Second
 	text, err := cmd.Output()
@@ -319,6 +348,9 @@ func (c *Config) Check(l *setting.Loader) {
 	l.If(c.WAB.Key.File != "" && c.WAB.Key.Env != "", "wab.key_file", "conflicts with key_env: set only one")
 	l.If(len(c.WAB.KeyCommand) > 0 && c.WAB.Key.Set(), "wab.key_command",
 		"conflicts with key_file and key_env: set only one")
+	if len(c.WAB.KeyCommand) > 0 {
+		c.WAB.secretVariables = secretVariables(l)
+	}
 	if c.Drain.NeverOvertake && c.Drain.OrderKey == "" && c.Drain.MaxInFlight > 1 {
 		l.UnusedKey("drain.max_in_flight", "drain.never_overtake",
 			"with never_overtake, which allows one batch: remove it")
@@ -343,6 +375,8 @@ func (c *Config) Check(l *setting.Loader) {
 	hasOutbox := slices.ContainsFunc(c.AllSources(), func(s Source) bool { return s.Type == intake.Outbox })
 	switch {
 	case l.Origin("runtime.memory_limit") != "":
+	case l.Getenv("GOMEMLIMIT") != "":
+		c.Runtime.MemoryLimit = 0
 	case isHub:
 		c.Runtime.MemoryLimit = hubMemoryLimit
 	case hasOutbox:
@@ -353,15 +387,13 @@ func (c *Config) Check(l *setting.Loader) {
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
 	c.checkDefaultSink(l)
+	c.noteSharing()
 	c.checkHandoff(l)
 	c.checkOutboxSinks(l)
 }
 
 // PrintSample prints the request that each sink would send for a sample record.
 func (c *Config) PrintSample(w io.Writer) error {
-	if err := c.printKeyHints(w); err != nil {
-		return err
-	}
 	if err := c.printSourceHints(w); err != nil {
 		return err
 	}

@@ -2,36 +2,33 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 	"path/filepath"
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
+	"github.com/weir-agent/weir/internal/format/signing"
+	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/system/unixsocket"
-	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sources/httpsource"
 )
 
-// signsForAnyone returns a warning for each source through which a stranger can have s sign a request.
-func (c *Config) signsForAnyone(s *Sink) (all []string) {
-	o, isHTTP := s.byType[s.Type].Options.(*httpsink.Options)
-	if !isHTTP || cmp.Or(o.SigningSecretFile, o.SigningSecretEnv) == "" {
-		return nil
+// checkSigning refuses each source through which a stranger could have s sign a request, unless the user allows that.
+func (c *Config) checkSigning(l *setting.Loader, s *Sink) {
+	secrets, signs := s.signer()
+	if !signs {
+		return
 	}
 	for _, in := range c.AllSources() {
-
-		if !c.feeds(&in, s) || !in.isOpenToAnyone() {
+		if !c.feeds(&in, s) || !in.isOpenToAnyone() || in.Server().AllowUnauthenticated {
 			continue
 		}
 		settings := "token_file or ca_file"
 		if in.Type == intake.HTTP {
 			settings = "signing_secret_file, " + settings
 		}
-		all = append(all, fmt.Sprintf("it signs whatever source %s stores, and anyone who reaches that source can "+
-			"send to it: set source.%s.%s, or give the sink a source list without %[1]q "+
-			"(docs/guides/receive-webhooks.md)", in.Name, in.Type, settings))
+		l.Add("sink.http."+signing.SettingOf(secrets.from), "would sign requests from anyone who reaches source %s: set "+
+			"source.%s.%s, or else source.%[2]s.allow_unauthenticated = true", in.Name, in.Type, settings)
 	}
-	return all
 }
 
 // isOpenToAnyone counts a loopback address as open, because that is where a reverse proxy sends public requests.

@@ -6,9 +6,10 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/internal/format/signing"
+	"github.com/weir-agent/weir/internal/setting"
 )
 
-func TestASinkThatSignsForAnyoneGetsAWarning(t *testing.T) {
+func TestASinkThatSignsForAnyoneIsRefused(t *testing.T) {
 	t.Setenv("SECRET", signing.NewSecret())
 	const (
 		sink = "[[sink]]\nname = 'rest'\ntype = 'discard'\n[[sink]]\nname = 'app'\ntype = 'http'\n%s\n" +
@@ -19,11 +20,11 @@ func TestASinkThatSignsForAnyoneGetsAWarning(t *testing.T) {
 	)
 	for _, c := range []struct {
 		route, settings string
-		warns           bool
+		isRefused       bool
 	}{
 		{"", secret + tcp, true},
 		{"paths = ['/hooks']", secret + tcp, true},
-		{"", secret + "[source.http]\nlisten = ':2'\nallow_unauthenticated = true", true},
+		{"", secret + "[source.http]\nlisten = ':2'\nallow_unauthenticated = true", false},
 		{"", secret + "[source.otlp]\nlisten = ['127.0.0.1:2']", true},
 		{"", secret + socket + "mode = '0666'", true},
 		{"", secret + socket, false},
@@ -33,13 +34,9 @@ func TestASinkThatSignsForAnyoneGetsAWarning(t *testing.T) {
 		{"", secret, false},
 		{"", tcp, false},
 	} {
-		cfg := mustLoadText(t, fmt.Sprintf(sink, c.route)+c.settings)
-		var out strings.Builder
-		if err := cfg.PrintSample(&out); err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(out.String(), "warning: sink app: it signs") != c.warns || len(cfg.Warnings) > 0 {
-			t.Errorf("%+v\nprints %s, and fails a strict check with %q", c, &out, cfg.Warnings)
+		_, err := Load(setting.Source{Env: []string{"WEIR_CONFIG_TEXT=" + fmt.Sprintf(sink, c.route) + c.settings}})
+		if (err != nil) != c.isRefused || err != nil && !strings.Contains(err.Error(), "allow_unauthenticated = true") {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -17,8 +16,8 @@ import (
 type sinkDrain struct {
 	drain.Options
 	given []string // the keys that replace those of [drain]
-	// immediate means that no linger is set, and that the sink would gain nothing from the default.
-	immediate bool
+	// defaultLinger replaces linger if none is set and the type of the sink has its own default. It is nil otherwise.
+	defaultLinger *time.Duration
 	// defaultTimeout replaces sink_timeout if none is set, and is 0 otherwise.
 	defaultTimeout time.Duration
 }
@@ -27,8 +26,8 @@ type sinkDrain struct {
 func (c *Config) DrainOf(s *Sink) drain.Options {
 	o := c.Drain.Options
 	setting.Overlay(&o, &s.drain.Options, s.drain.given)
-	if s.drain.immediate {
-		o.Linger = 0
+	if s.drain.defaultLinger != nil {
+		o.Linger = *s.drain.defaultLinger
 	}
 	o.SinkTimeout = cmp.Or(s.drain.defaultTimeout, o.SinkTimeout)
 	return o
@@ -63,14 +62,22 @@ func (s *Sink) oneByOne() bool {
 	return ok && o.OneByOne()
 }
 
-// archiveLinger is the shortest linger that a sink which makes an object of each batch is not warned about.
-const archiveLinger = 10 * time.Second
+// archiveLinger is the default for a sink that makes an object of each batch. A trickle of records would otherwise make
+// a flood of tiny objects.
+const archiveLinger = 5 * time.Minute
 
 // checkDrain completes and checks the [sink.drain] section of s.
 func (c *Config) checkDrain(l *setting.Loader, s *Sink) {
 	s.drain.given = l.Given("sink.drain", &s.drain.Options)
 	lingerGiven := c.lingerGiven || slices.Contains(s.drain.given, "linger")
-	s.drain.immediate = !lingerGiven && s.oneByOne()
+	switch {
+	case lingerGiven:
+		s.drain.defaultLinger = nil
+	case s.oneByOne(): // Waiting would gain nothing.
+		s.drain.defaultLinger = new(time.Duration(0))
+	case s.Type == "s3":
+		s.drain.defaultLinger = new(archiveLinger)
+	}
 	s.drain.defaultTimeout = 0
 	if !c.sinkTimeoutGiven && !slices.Contains(s.drain.given, "sink_timeout") {
 		own, _ := s.ownTimeout()
@@ -90,10 +97,5 @@ func (c *Config) checkDrain(l *setting.Loader, s *Sink) {
 	if o.NeverOvertake && o.OrderKey == "" && o.MaxInFlight > 1 {
 		l.If(slices.Contains(s.drain.given, "max_in_flight"), "sink.drain.max_in_flight",
 			"has no effect with %s, which allows one batch: remove it", s.drainKey("never_overtake"))
-	}
-	if s.Type == "s3" && o.Linger < archiveLinger {
-		l.Warn(l.Origin("sink.type"), s.drainKey("linger"), fmt.Sprintf("is %s, and each batch is an object in S3, so "+
-			"a trickle of records makes a flood of tiny objects: set linger = \"5m\" in [sink.drain]",
-			units.FormatDuration(o.Linger)))
 	}
 }

@@ -170,9 +170,9 @@ type Sink struct {
 	MaxBacklogBytes int64
 	WhenFull        string
 	drain           sinkDrain
+	sharing         sharing
 	byType          map[string]openable
 
-	addedFieldsGiven bool // sink.http.added_fields is set
 	// unchosen is true if no setting says where the records go.
 	unchosen bool
 	// isTypeUnknown is true if a URL was to select the type, and could not. The default type then does not apply.
@@ -218,7 +218,13 @@ func (s *Sink) DeadLetterDir() string { return datadir.DeadLetterDir(s.Name) }
 func (s *Sink) Options() Options { return s.byType[s.Type].Options }
 
 // Open opens the sink.
-func (s *Sink) Open() (sinks.Sink, error) { return s.byType[s.Type].open() }
+func (s *Sink) Open() (sinks.Sink, error) {
+	sink, err := s.byType[s.Type].open()
+	if err != nil || !s.sharing.isShared {
+		return sink, err
+	}
+	return withholder{Sink: sink, listed: s.sharing.listed}, nil
+}
 
 // OpenForReplay is like Open, but the file sink gets no journal. That belongs to the daemon, and would skip the
 // records as already written.
@@ -361,6 +367,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		c.Sink.check(l, c.WAB.Dir)
 		c.Sink.checkLimit(l, c.WAB.MaxBytes)
 		c.checkDrain(l, &c.Sink)
+		c.checkSigning(l, &c.Sink)
 		return
 	}
 	for _, t := range sinkTypes {
@@ -389,6 +396,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		s.check(part, c.WAB.Dir)
 		s.checkLimit(part, c.WAB.MaxBytes)
 		c.checkDrain(part, s)
+		c.checkSigning(part, s)
 	}
 }
 
@@ -399,7 +407,6 @@ func validName(name string) bool {
 
 // check validates the options of the selected type.
 func (s *Sink) check(l *setting.Loader, dataDir string) {
-	s.addedFieldsGiven = l.Origin("sink.http.added_fields") != ""
 	for _, t := range sinkTypes {
 		o := s.byType[t.name]
 		if _, known := s.byType[s.Type]; known && t.name != s.Type && l.Origin("sink.type") != "" {

@@ -2,9 +2,7 @@ package config
 
 import (
 	"fmt"
-	"slices"
 
-	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/otlpsink"
 )
@@ -16,15 +14,9 @@ func (c *Config) surprises(s *Sink) (all []string) {
 		all = append(all, text)
 	}
 	all = append(all, c.orderKeySurprises(s)...)
-	all = append(all, c.signsForAnyone(s)...)
 	all = append(all, c.webhookSurprises(s)...)
 	all = append(all, c.requestFieldSurprises(s)...)
 	all = append(all, s.signingSecretWarnings()...)
-	if c.nestsOriginUnasked(s) {
-		all = append(all, `a line's origin is in the object weir, so a new index has weir.host and weir.pod, but no `+
-			`top-level host.name, namespace, pod or container: set sink.http.added_fields to "flat" if your queries `+
-			`use those, or to "auto" to confirm the default (docs/receivers/elasticsearch.md)`)
-	}
 	return all
 }
 
@@ -51,17 +43,4 @@ func (s *Sink) concurrencyInBatch() int {
 		return o.Concurrency
 	}
 	return 0
-}
-
-// nestsOriginUnasked reports whether s may add an origin to Elasticsearch documents, in a place that nobody chose.
-func (c *Config) nestsOriginUnasked(s *Sink) bool {
-	o, isHTTP := s.byType[s.Type].Options.(*httpsink.Options)
-	if !isHTTP || o.Preset != httpsink.PresetElasticsearch || s.addedFieldsGiven {
-		return false
-	}
-	takesText := o.Payload != httpsink.PayloadJSON
-	getsLines := slices.ContainsFunc(c.AllSources(), func(in Source) bool {
-		return s.selects(in.Name) && slices.Contains([]string{intake.File, intake.OTLP, intake.Weida}, in.Type)
-	})
-	return takesText || getsLines
 }

@@ -13,7 +13,6 @@ func TestCheckWarnsOfSurprisesUntilTheyAreSettled(t *testing.T) {
 		one     = "drain.max_in_flight = 1\n"
 		tails   = "source.file.paths = ['/var/log/app.log']\n"
 		order   = "drain.max_in_flight = 1 does not keep records in order"
-		fields  = "a line's origin is in the object weir"
 	)
 	for _, c := range []struct{ top, sink, want string }{
 		{one, http + "http.concurrency = 8", order},
@@ -28,12 +27,7 @@ func TestCheckWarnsOfSurprisesUntilTheyAreSettled(t *testing.T) {
 		{one, "drain.max_in_flight = 2\n" + http + "http.concurrency = 8", ""},
 		{one + "drain.never_overtake = true\n", http + "http.concurrency = 8", ""},
 
-		{"", elastic, fields},
-		{tails, elastic + "http.payload = 'json'", fields},
-		{"", elastic + "http.payload = 'json'", ""},
-		{tails, elastic + "http.added_fields = 'auto'", ""},
-		{tails, elastic + "http.added_fields = 'flat'", ""},
-		{tails, http + "http.preset = 'loki'", ""},
+		{tails, elastic, ""},
 	} {
 		for _, table := range []string{"[sink]\n", "[[sink]]\n"} {
 			text := c.top + table + c.sink

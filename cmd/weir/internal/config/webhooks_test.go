@@ -77,7 +77,7 @@ func TestNoSecretFileFailsAStrictCheck(t *testing.T) {
 	for _, c := range []struct{ setting, text, invalid, printed string }{
 		{"signing_scheme = 'stripe'", secret, "", ""},
 		{"signing_header = 'X-Signature'", secret + "\n" + signing.NewSecret(), "", ""},
-		{"signing_scheme = 'stripe'", secret + " live", "", "source.http.signing_secret_file: line 1 has a word"},
+		{"signing_scheme = 'stripe'", secret + " live", "", "source.http.signing_secret_file: line 1 has what"},
 		{"signing_scheme = 'stripe'", `"` + secret + `"`, "", "has quotes"},
 		{"signing_scheme = 'github'", secret + "\nlive", "", "line 2 has what looks like a label"},
 		{"signing_scheme = 'github'", "#eu\n" + secret, "", "line 1 has what looks like a label"},

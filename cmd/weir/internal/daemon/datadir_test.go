@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -139,17 +138,5 @@ func TestSocketDirectoryIsCreatedForOtherUsers(t *testing.T) {
 	log, err := startAndStop(t, filepath.Join(volume, "d"), "socket.mode", "0666")
 	if err != nil || !strings.Contains(log, "set socket.path to a path outside it\" directory="+volume+"/d") {
 		t.Errorf("a shared socket in the private data directory: %v\n%s", err, log)
-	}
-}
-
-func TestAnOverriddenGOMEMLIMITIsLogged(t *testing.T) {
-	t.Setenv("GOMEMLIMIT", "100MiB")
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
-	for limit, overridden := range map[string]bool{"256MiB": true, "0": false, "100MiB": false} {
-		debug.SetMemoryLimit(100 << 20) // as the runtime does with the variable
-		log, err := startAndStop(t, filepath.Join(t.TempDir(), "d"), "runtime.memory_limit", limit)
-		if err != nil || strings.Contains(log, "overrides GOMEMLIMIT") != overridden {
-			t.Errorf("memory_limit = %s: %v\n%s", limit, err, log)
-		}
 	}
 }

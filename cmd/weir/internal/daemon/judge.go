@@ -61,7 +61,7 @@ func (rp *reporter) judge(st *admin.Status, cfg *config.Config, disk diskFacts, 
 	}
 	condition.Judge(st, facts)
 	if !facts.Stopping { // a daemon that stops closes its log on purpose
-		rp.journal.Observe(st.Conditions, now, rp.log)
+		rp.journal.Observe(condition.ForLog(st), now, rp.log)
 	}
 }
 

@@ -131,9 +131,6 @@ func (k *keyStore) load(cfg *config.Config) error {
 	if err != nil {
 		return err
 	}
-	for _, hint := range cfg.KeyHints() {
-		k.unlimited.Warn(hint)
-	}
 	k.keys = inventory.Keyring{Keys: keys, Encrypts: len(keys) > 0}
 	if k.storage.codec, err = cfg.WAB.CodecWith(keys); err != nil {
 		return err

@@ -91,12 +91,6 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 		Changed:     append([]string{}, plan.Changed...),
 		NeedRestart: append([]string{}, plan.NeedRestart...),
 	}
-	for _, hint := range next.KeyHints() {
-		if running.Keys.Encrypts {
-			hint = "weir still encrypts, but this applies from its next start: " + hint
-		}
-		res.Warnings = append(res.Warnings, hint)
-	}
 	before := rl.settings.config()
 	for i, s := range plan.Config.AllSinks() {
 		from, to := before.DrainOf(before.AllSinks()[i]).OrderKey, plan.Config.DrainOf(s).OrderKey

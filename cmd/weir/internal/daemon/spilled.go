@@ -19,6 +19,7 @@ func withRetryQueue(shard, retries drain.ShardStats, allAreStuck bool) drain.Sha
 	}
 	if retries.LastErrorAt.After(shard.LastErrorAt) {
 		shard.LastError = retries.LastError
+		shard.LastErrorRedacted = retries.LastErrorRedacted
 		shard.LastErrorAt = retries.LastErrorAt
 		shard.LastStatus = retries.LastStatus
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/base/histogram"
 	"github.com/weir-agent/weir/internal/base/nonblock"
+	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab"
 )
@@ -153,7 +154,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		st.Writers.MaybeDuplicate += w.UncertainRecords
 	}
 	st.Writers.Known, st.Writers.Displaced = rp.storage.engine.Writers()
-	st.Hints = slices.Concat(cfg.KeyHints(), evictionHints(st.Writers, &cfg.WAB), unmountedHints(st.Files().Unmounted))
+	st.Hints = slices.Concat(evictionHints(st.Writers, &cfg.WAB), unmountedHints(st.Files().Unmounted))
 	refused := uint64(0)
 	for i := range st.Shards {
 		refused += st.Shards[i].RefusedRecords
@@ -161,8 +162,28 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 	st.RefusedLately = rp.refused.recent(refused, time.Now())
 	st.LowSpace = st.LowSpace || refusesForSegmentSpace(&st)
 	st.Full = isFull(&st, int64(cfg.Socket.MaxPayloadBytes))
+	if !owner {
+		hidePaths(&st)
+	}
 	rp.judge(&st, &cfg, disk, owner)
 	return st
+}
+
+// hidePaths removes the paths of refused requests, and what may be secret in those that sinks select. A webhook's path is
+// often its only credential.
+func hidePaths(st *admin.Status) {
+	for i := range st.Sources {
+		source := &st.Sources[i]
+		source.LastRefusal = source.LastRefusal.WithoutPath()
+		source.Unverified = source.Unverified.WithoutPath()
+	}
+	for i := range st.Sinks {
+		var paths []string
+		for _, path := range st.Sinks[i].Paths {
+			paths = append(paths, setting.SafePath(path))
+		}
+		st.Sinks[i].Paths = paths
+	}
 }
 
 // redactErrors removes endpoint responses, which may quote a record.
@@ -279,6 +300,7 @@ func shardStatus(w wab.Stats) admin.Shard {
 func drainStatus(dr drain.ShardStats, keyed bool) admin.Drain {
 	out := admin.Drain{
 		State: dr.State.String(), InFlight: dr.InFlight, LastError: dr.LastError, LastStatus: dr.LastStatus,
+		LoggedError:   dr.LastErrorRedacted,
 		LastErrorTime: timeOrNil(dr.LastErrorAt), NextAttempt: timeOrNil(dr.NextAttempt),
 		Delivered: dr.Delivered, Retried: dr.Retried, DeadLettered: dr.DeadLettered, Expired: dr.Expired,
 		Skipped: dr.Skipped, Discarded: dr.Discarded, Parked: dr.Parked, Final: dr.Final,

@@ -13,8 +13,6 @@ import (
 
 // tuner applies the settings of the process.
 type tuner struct {
-	loggers
-
 	level *slog.LevelVar
 	// The runtime's settings at startup.
 	gogc        int
@@ -40,8 +38,4 @@ func (t *tuner) tune(cfg config.Config) {
 	}
 	debug.SetGCPercent(cmp.Or(cfg.Runtime.GOGC, t.gogc))
 	debug.SetMemoryLimit(cmp.Or(cfg.Runtime.MemoryLimit, t.memoryLimit))
-	if limit := cfg.Runtime.MemoryLimit; limit != 0 && limit != t.memoryLimit && os.Getenv("GOMEMLIMIT") != "" {
-		t.unlimited.Warn("runtime.memory_limit overrides GOMEMLIMIT; to use GOMEMLIMIT, set runtime.memory_limit to 0",
-			"GOMEMLIMIT", os.Getenv("GOMEMLIMIT"), "memory_limit_bytes", limit)
-	}
 }

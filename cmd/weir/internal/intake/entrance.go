@@ -71,28 +71,29 @@ func isRefusing(last *admin.Refusal, now time.Time) bool {
 // refusedRequest implements httpsource.Options.Refused.
 func (e *entrance) refusedRequest(r httpsource.Refusal) {
 	attrs := []any{"source", e.name, "peer", r.Peer, "status", r.Status, "error", sinks.CleanReason(r.Reason)}
+	kept := &admin.Refusal{Time: time.Now(), Reason: sinks.CleanReason(r.Reason), Signature: r.Signature, Path: r.Path}
 	if r.Signature != "" {
-		e.refusedSignature(r, attrs)
+		e.refusedSignature(r, kept, attrs)
 		return
 	}
 	switch r.Status {
 	case http.StatusMethodNotAllowed:
 		e.log.Info("refused a query", attrs...)
+		return
 	case http.StatusNotFound: // SDKs send every signal unless they are told not to
 		e.log.Warn("refused a sender; its records are not stored", attrs...)
-		e.keep(&admin.Refusal{Time: time.Now(), Reason: sinks.CleanReason(r.Reason), Unrouted: true})
+		kept.Unrouted = true
 	case http.StatusServiceUnavailable:
 		e.log.Warn("asked a sender to try again", attrs...)
-		e.note(r.Reason, true, time.Now())
+		kept.Temporary = true
 	default:
 		e.log.Error("refused a sender; its records are not stored", attrs...)
-		e.note(r.Reason, false, time.Now())
 	}
+	e.keep(kept)
 }
 
 // refusedSignature logs the cause as "reason", for each of which the daemon limits the rate of lines.
-func (e *entrance) refusedSignature(r httpsource.Refusal, attrs []any) {
-	kept := &admin.Refusal{Time: time.Now(), Reason: sinks.CleanReason(r.Reason), Signature: r.Signature}
+func (e *entrance) refusedSignature(r httpsource.Refusal, kept *admin.Refusal, attrs []any) {
 	if kept.BlamesSignature() && !r.SecretProven { // or else any stranger could keep a quiet source yellow
 		e.noteUnverified(kept)
 	}

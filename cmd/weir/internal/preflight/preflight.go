@@ -91,6 +91,7 @@ func Run(cfg *config.Config) Result {
 	c.checkSinks()
 	c.checkSources()
 	c.checkListeners()
+	c.note("", because(settings, cfg.WAB.CheckKeyVariable()))
 	c.checkReaders()
 	if cfg.OTLP != "" {
 		c.note("admin.otlp_url", because(thisMoment, metrics.CheckPush(cfg.OTLP, cfg.Hostname)))

@@ -3,8 +3,8 @@ package outcome
 import (
 	"regexp"
 
+	"github.com/weir-agent/weir/internal/format/redact"
 	"github.com/weir-agent/weir/sinks"
-	"github.com/weir-agent/weir/sinks/internal/redact"
 	"github.com/weir-agent/weir/wab/record"
 )
 

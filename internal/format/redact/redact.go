@@ -1,4 +1,4 @@
-// Package redact removes the values of records from a database's error messages, which reach weir's log output.
+// Package redact removes the values of records from an endpoint's answers, which reach weir's log output.
 package redact
 
 import (
@@ -71,7 +71,8 @@ func eachValue(payload string, visit func(string)) {
 		visit(payload[:start])
 		text := gjson.Parse(payload[start:])
 		payload = payload[start+len(text.Raw):]
-		if isKey := strings.HasPrefix(payload, ":"); isKey {
+		isKey := strings.HasPrefix(payload, ":")
+		if isKey && !strings.ContainsAny(text.Str, "@ ") { // Otherwise the key is data, such as an address.
 			continue
 		}
 		visit(text.Raw)

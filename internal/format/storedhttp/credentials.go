@@ -1,0 +1,41 @@
+package storedhttp
+
+import (
+	"maps"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// These match names in lower case.
+var (
+	// vendorCredential matches the credentials that credentialName does not.
+	vendorCredential = regexp.MustCompile(`^x-honeycomb-team$|-dsn$`)
+	// signatureName matches a signature and the headers that describe it. It is good only for its own request, and each
+	// receiver needs it.
+	signatureName = regexp.MustCompile(`signature|-sig$|hmac|algo|key-?id`)
+)
+
+// isSenderCredential reports whether a stored header lets its receiver pose as the sender. Authorization is left out,
+// because it is stored only at the user's request.
+func isSenderCredential(name string, values []string) bool {
+	lower := strings.ToLower(name)
+	if len(values) == 0 || lower == "authorization" || eventName.MatchString(lower) || signatureName.MatchString(lower) {
+		return false
+	}
+	return credentialName.MatchString(lower) || vendorCredential.MatchString(lower) ||
+		slices.ContainsFunc(values, authorization.MatchString)
+}
+
+// WithoutCredentials returns a copy of a stored header that lacks the sender's credentials, except those that are in
+// listed or that the header itself marks as Listed.
+func WithoutCredentials(header http.Header, listed []string) http.Header {
+	kept := maps.Clone(header)
+	maps.DeleteFunc(kept, func(name string, values []string) bool {
+		isListed := slices.Contains(header[Listed], name) ||
+			slices.ContainsFunc(listed, func(other string) bool { return strings.EqualFold(strings.TrimSpace(other), name) })
+		return !isListed && isSenderCredential(name, values)
+	})
+	return kept
+}
