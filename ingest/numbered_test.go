@@ -90,8 +90,11 @@ func TestNamesBelongToTheirOwnerOnAnyConnection(t *testing.T) {
 func TestNumberingDoesNotCountAgainstThePayloadLimit(t *testing.T) {
 	for _, limit := range []int{100, frame.MaxPayloadBytes} {
 		_, _, connect := numberedServer(t, ingest.Config{MaxPayloadBytes: limit})
-		n := frame.Numbering{Name: string(make([]byte, frame.MaxNameBytes)), First: 1}
-		pushNumbered(t, connect("alice"), n, make([]byte, limit-frame.BatchPrefixBytes-frame.BatchRecordOverheadBytes))
+		n := frame.Numbering{
+			Name: string(make([]byte, frame.MaxNameBytes)), First: 1,
+			Positioned: true, Position: string(make([]byte, frame.MaxPositionBytes)),
+		}
+		pushNumbered(t, connect("alice"), n, make([]byte, limit))
 	}
 }
 

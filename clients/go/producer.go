@@ -143,7 +143,7 @@ func (p *Producer) persistent() bool {
 	return p.opts.Resend < 0 || p.name != ""
 }
 
-// Send queues a copy of payload, a record of 1 byte to 16 MiB minus 7 bytes. If the queue is full,
+// Send queues a copy of payload, a record of 1 byte to 16 MiB. If the queue is full,
 // it blocks until there is space or ctx is done.
 //
 // If Send returns nil, report is called exactly once, from one of the producer's goroutines and in
@@ -159,7 +159,7 @@ func (p *Producer) SendAt(ctx context.Context, payload []byte, position string, 
 	if report == nil {
 		report = p.countFailure
 	}
-	if err := checkBatch([][]byte{payload}); err != nil {
+	if err := checkRecord(payload); err != nil {
 		return err
 	}
 	slot := false

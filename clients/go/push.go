@@ -43,14 +43,14 @@ func stillPossible(cause error) error {
 	return fmt.Errorf("weir: the record may still be stored: %w", cause)
 }
 
-// Push stores a record of 1 byte to 16 MiB minus 7 bytes, and returns nil at its ack. It is the call for
+// Push stores a record of 1 byte to 16 MiB, and returns nil at its ack. It is the call for
 // a request handler: concurrent calls share a commit, and none lingers. It does not retain payload.
 //
 // Push waits through a restart of the daemon until ctx is done. If ctx has no deadline,
 // ProducerOptions.Timeout applies. Use MayBeStored to interpret an error (docs/guides/clients.md,
 // "Pushing from a request handler").
 func (p *Producer) Push(ctx context.Context, payload []byte) error {
-	if err := checkBatch([][]byte{payload}); err != nil {
+	if err := checkRecord(payload); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {

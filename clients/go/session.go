@@ -107,7 +107,7 @@ func (s *session) encode(b *batch, n frame.Numbering) {
 	switch {
 	case s.mode == numbered:
 		s.out = frame.AppendPushNumbered(s.out, d, n, payloads...)
-	case s.plainPushes():
+	case s.plainPushes(b):
 		for _, payload := range payloads {
 			s.out = frame.Append(s.out, frame.Push, d, payload)
 		}
@@ -116,7 +116,11 @@ func (s *session) encode(b *batch, n frame.Numbering) {
 	}
 }
 
-func (s *session) plainPushes() bool { return s.mode == single || s.p.opts.BatchRecords == 1 }
+// plainPushes reports whether each record of b gets a frame of its own, if the daemon lacks numbered pushes.
+func (s *session) plainPushes(b *batch) bool {
+	fitsNoBatch := len(b.flat) > frame.MaxPayloadBytes-frame.BatchPrefixBytes-frame.BatchRecordOverheadBytes
+	return s.mode == single || s.p.opts.BatchRecords == 1 || fitsNoBatch
+}
 
 // closeWrite half-closes the connection, or closes it if that is not possible.
 func closeWrite(l *conn) {
@@ -190,7 +194,7 @@ func readProgress(reply []byte, err error) (frame.Status, uint64, error) {
 // receivePlain returns the outcomes of b's records, or nil if the error applies to b as a whole.
 func (s *session) receivePlain(b *batch) (outcomes []Outcome, broken error) {
 	outcomes = make([]Outcome, b.len())
-	if s.plainPushes() {
+	if s.plainPushes(b) {
 		for i := range outcomes {
 			if outcomes[i] = (Outcome{Unknown, broken}); broken == nil {
 				_, err := s.conn.read(frame.Push)

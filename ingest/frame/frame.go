@@ -182,7 +182,8 @@ func ParseHeader(b []byte, maxPayload int) (Header, error) {
 	}
 	n, limit := binary.LittleEndian.Uint32(b[lengthAt:]), payloadCap(maxPayload)
 	if h.Type == PushNumbered {
-		limit += MaxNumberingBytes + 1 + MaxPositionBytes
+		// A record of the largest size must fit, so its batch's framing does not count either.
+		limit += MaxNumberingBytes + 1 + MaxPositionBytes + BatchPrefixBytes + BatchRecordOverheadBytes
 	}
 	if n > uint32(limit) {
 		return h, ErrPayloadTooLarge

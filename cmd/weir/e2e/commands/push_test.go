@@ -86,6 +86,22 @@ func TestPush(t *testing.T) {
 	}
 }
 
+func TestPushTakesARecordOfExactlyTheLimit(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	weirtest.Start(t, dir, "--sink", "discard")
+	socket, largest := filepath.Join(dir, "weir.sock"), strings.Repeat("x", record.MaxBytes)
+	for i, args := range [][]string{nil, {"--tracked"}, {"--name", strings.Repeat("n", 200)}} {
+		ending := []string{"\r\n", "\n", ""}[i]
+		if _, stderr, code := runPush(t, socket, "a\n"+largest+ending, args...); code != 0 {
+			t.Errorf("%.20q: exit status %d: %s", args, code, stderr)
+		}
+		_, stderr, code := runPush(t, socket, "b\n"+largest+"x"+ending, args...)
+		if code != 1 || !strings.Contains(stderr, "1 of 1 records acked") || !strings.Contains(stderr, "is longer than") {
+			t.Errorf("%.20q, one byte more: exit status %d: %s", args, code, stderr)
+		}
+	}
+}
+
 // The id that push --tracked prints is the key that the record is delivered under.
 func TestPushTracked(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")

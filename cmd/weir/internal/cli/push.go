@@ -25,8 +25,10 @@ import (
 )
 
 const (
-	maxLine     = record.MaxBytes
-	maxPushName = 200
+	maxLine = record.MaxBytes
+	// maxLineInput is the most input that such a line takes: as UTF-16, with a carriage return and a line feed.
+	maxLineInput = 2 * (maxLine + 2)
+	maxPushName  = 200
 	// pushResend is how long push insists on a daemon that refuses its records.
 	pushResend = 2 * time.Second
 )
@@ -157,7 +159,7 @@ func (o pushOptions) split() (bufio.SplitFunc, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--encoding: %w", err)
 	}
-	return encoding.Scan(maxLine + 1), nil
+	return encoding.Scan(maxLineInput), nil
 }
 
 // splitter splits at newlines, or at NUL bytes if null is set. It strips only the delimiter, so a

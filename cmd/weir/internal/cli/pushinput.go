@@ -36,9 +36,12 @@ func (in *input) scan(r io.Reader) error {
 		return err
 	}
 	in.lines = bufio.NewScanner(r)
-	in.lines.Buffer(make([]byte, 0, 64<<10), maxLine+1)
+	in.lines.Buffer(make([]byte, 0, 64<<10), maxLineInput)
 	in.lines.Split(func(data []byte, atEOF bool) (int, []byte, error) {
 		advance, token, err := split(data, atEOF)
+		if len(token) > maxLine {
+			return 0, nil, bufio.ErrTooLong
+		}
 		in.cut = atEOF && advance == len(data)
 		return advance, token, err
 	})
