@@ -163,6 +163,49 @@ func checkBatch(payloads [][]byte) error {
 	return nil
 }
 
+// acquire waits for the turn to use the connection. Unless it fails, the caller must call release.
+func (c *Client) acquire(ctx context.Context) error {
+	select {
+	case c.sem <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return errBusy(ctx)
+	case <-c.lifetime.Done():
+		return unsentError{ErrClosed}
+	}
+}
+
+func errBusy(ctx context.Context) error {
+	return unsentError{fmt.Errorf("weir: wait for another call to finish: %w", ctx.Err())}
+}
+
+func (c *Client) release() { <-c.sem }
+
+// connect makes c.conn ready for a frame of type sent. The caller has the turn.
+func (c *Client) connect(ctx context.Context, sent frame.Type) error {
+	if c.lifetime.Err() != nil {
+		return unsentError{ErrClosed}
+	}
+	if c.conn != nil && c.conn.idle() {
+		return nil
+	}
+	c.drop()
+	connect := dialPatiently
+	if sent == frame.HealthCheck {
+		connect = dial
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.lifetime, cancel)()
+	l, err := connect(ctx, c.opts.Path, c.opts.TLS)
+	if err != nil {
+		return unsentError{err}
+	}
+	c.connections++
+	c.conn = l
+	return nil
+}
+
 // call sends one frame and passes the reply's payload to parse, which may be nil. Any error except
 // a transient Nack drops the connection.
 func (c *Client) call(ctx context.Context, sent frame.Type, build func([]byte) []byte,
@@ -170,33 +213,12 @@ func (c *Client) call(ctx context.Context, sent frame.Type, build func([]byte) [
 ) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.Timeout)
 	defer cancel()
-	select {
-	case c.sem <- struct{}{}:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("weir: wait for another call to finish: %w", ctx.Err())
-	case <-c.lifetime.Done():
-		return nil, ErrClosed
+	if err := c.acquire(ctx); err != nil {
+		return nil, err
 	}
-	defer func() { <-c.sem }()
-	if c.lifetime.Err() != nil {
-		return nil, ErrClosed
-	}
-	if c.conn != nil && !c.conn.idle() {
-		c.drop()
-	}
-	if c.conn == nil {
-		connect := dialPatiently
-		if sent == frame.HealthCheck {
-			connect = dial
-		}
-		unhook := context.AfterFunc(c.lifetime, cancel)
-		l, err := connect(ctx, c.opts.Path, c.opts.TLS)
-		unhook()
-		if err != nil {
-			return nil, err
-		}
-		c.connections++
-		c.conn = l
+	defer c.release()
+	if err := c.connect(ctx, sent); err != nil {
+		return nil, err
 	}
 	stop := c.closeOnCancel(ctx)
 	reply, err := c.exchange(sent, build)

@@ -93,7 +93,7 @@ func TestNamedProducerResumesAndFencesItsPredecessor(t *testing.T) {
 	if o := late.got["late 0"][0]; o.State != Unknown || !errors.Is(o.Err, ErrFenced) {
 		t.Errorf("the fenced producer's record: %+v", o)
 	}
-	if err := first.Send(t.Context(), []byte("x"), nil); !errors.Is(err, ErrFenced) {
+	if err := first.Send(t.Context(), []byte("x"), nil); !errors.Is(err, ErrFenced) || MayBeStored(err) {
 		t.Errorf("Send = %v", err)
 	}
 	closeAll(t, first)

@@ -85,8 +85,8 @@ func setDefault[T comparable](v *T, def T) {
 //
 // It numbers its records, and resends those whose ack it has not seen. The daemon stores each of
 // them once, also across a restart or a crash. Every record accepted by Send gets exactly one
-// Outcome. That is Unknown only after ProducerOptions.Resend, at Close, or if the daemon is too old
-// for numbered records and its connection breaks.
+// Outcome. That is Unknown only after ProducerOptions.Resend, at Close, or if the daemon lacks
+// numbered records and its connection breaks.
 type Producer struct {
 	opts     ProducerOptions
 	token    [16]byte
@@ -147,8 +147,8 @@ func (p *Producer) persistent() bool {
 // it blocks until there is space or ctx is done.
 //
 // If Send returns nil, report is called exactly once, from one of the producer's goroutines and in
-// order within a batch. It must not block on the producer. If Send returns an error, report is
-// never called. If report is nil, Flush and Close fail unless the record is acked.
+// order within a batch. It must not block on the producer. If Send returns an error, the record is
+// not sent, and report is never called. If report is nil, Flush and Close fail unless the record is acked.
 func (p *Producer) Send(ctx context.Context, payload []byte, report func(Outcome)) error {
 	return p.SendAt(ctx, payload, "", report)
 }
@@ -162,6 +162,14 @@ func (p *Producer) SendAt(ctx context.Context, payload []byte, position string, 
 	if err := checkRecord(payload); err != nil {
 		return err
 	}
+	if err := p.add(ctx, payload, position, report); err != nil {
+		return unsentError{err}
+	}
+	return nil
+}
+
+// add adds a record to a batch, and waits for a slot if that must be a new one.
+func (p *Producer) add(ctx context.Context, payload []byte, position string, report func(Outcome)) error {
 	slot := false
 	for {
 		taken, err := p.tryAdd(payload, position, report, &slot)

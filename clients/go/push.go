@@ -12,11 +12,11 @@ import (
 // pushReconnect is the longest pause between attempts to connect while a push waits.
 const pushReconnect = 100 * time.Millisecond
 
-// ErrNotSent means that a Producer's Push ended before its record was sent. The record is not stored,
-// so pushing it again cannot store it twice.
+// ErrNotSent means that a call ended before its record was sent. The record is not stored, so pushing it again
+// cannot store it twice.
 var ErrNotSent = errors.New("weir: the record was not sent")
 
-// MayBeStored reports whether the record of a Producer's Push that returned err is or may yet be stored.
+// MayBeStored reports whether the record of a push or a Send that returned err is or may yet be stored.
 // It is false for ErrNotSent and for a refusal.
 func MayBeStored(err error) bool {
 	return !errors.Is(err, ErrNotSent) && StateOf(err) != Refused
@@ -38,6 +38,11 @@ func (c *push) report(o Outcome) {
 }
 
 func notSent(cause error) error { return fmt.Errorf("%w: %w", ErrNotSent, cause) }
+
+// unsentError matches ErrNotSent, and has the text of its cause, which already says that nothing was sent.
+type unsentError struct{ error }
+
+func (e unsentError) Unwrap() []error { return []error{e.error, ErrNotSent} }
 
 func stillPossible(cause error) error {
 	return fmt.Errorf("weir: the record may still be stored: %w", cause)

@@ -110,8 +110,8 @@ class Driver:
 
         try:
             result(self.the_producer.send(text.encode(), report, position=position))
-        except weir.FencedError:
-            return "fenced"
+        except weir.FencedError as error:
+            return "maybe stored" if error.may_be_stored else "fenced"
         return "ok"
 
     def resume(self, name, at_least):

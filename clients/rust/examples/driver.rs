@@ -12,7 +12,7 @@ type Push = Box<dyn FnMut(&str) -> Result<(), Error>>;
 const STATES: [&str; 3] = ["acked", "refused", "unknown"];
 
 fn state(result: &Result<(), Error>) -> usize {
-    result.as_ref().map_or_else(|e| 1 + usize::from(e.may_retry() || matches!(e, Error::Fenced)), |()| 0)
+    result.as_ref().map_or_else(|e| 1 + usize::from(e.may_retry()), |()| 0)
 }
 
 fn verdict(result: Result<(), Error>) -> String {
@@ -161,7 +161,7 @@ fn main() {
                 answer = last.map_or("refused".into(), |last| last.to_string());
             }
             "send" | "add" => match producer.as_mut().unwrap().send(words[1].as_bytes(), words[1].to_owned()) {
-                Err(Error::Fenced) => answer = "fenced".into(),
+                Err(e @ Error::Fenced) if !e.may_be_stored() => answer = "fenced".into(),
                 result => result.unwrap(),
             },
             "fork-send" => {

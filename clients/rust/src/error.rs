@@ -25,8 +25,8 @@ pub enum Error {
         /// The underlying I/O error, if any.
         source: Option<io::Error>,
     },
-    /// Another producer has resumed under this one's name, so this one has stopped. The outcome is
-    /// unknown, and the record is the other producer's to send.
+    /// Another producer has resumed under this one's name, so this one has stopped. The record was not
+    /// accepted, and is the other producer's to send. Records that were pending get [`Error::Unknown`].
     Fenced,
     /// Records of a producer without a callback were not acked.
     NotAcked {
@@ -66,7 +66,7 @@ impl Error {
 
     /// Returns false if the record is certainly not stored, and never will be unless it is pushed again.
     pub fn may_be_stored(&self) -> bool {
-        !matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::NotSent(_))
+        !matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::NotSent(_) | Error::Fenced)
     }
 
     /// Returns the message without the crate's prefix.

@@ -306,7 +306,7 @@ impl<T> Window<T> {
     fn hang_up(&mut self, error: &Error) {
         self.fenced |= matches!(error, Error::Fenced);
         if self.fenced {
-            return self.fail(error);
+            return self.fail(&Error::Unknown { why: error.text(), source: None });
         }
         if self.in_flight() {
             self.deadline = dial::deadline(self.timeout);

@@ -118,6 +118,19 @@ export class UnknownReasonError extends UnknownOutcomeError {
 /** Another producer has resumed under this one's name, so this one has stopped. */
 export class FencedError extends UnknownOutcomeError {}
 
+/** The FencedError of a send, whose record the producer has not accepted. */
+export class FencedSendError extends FencedError {
+  override readonly name = "FencedError";
+
+  constructor(fenced: FencedError) {
+    super(textOf(fenced));
+  }
+
+  override get mayBeStored(): boolean {
+    return false;
+  }
+}
+
 /** The client or producer is closed; the record was not sent. */
 export class ClosedError extends WeirError {}
 

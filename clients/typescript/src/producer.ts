@@ -3,8 +3,8 @@ import type { ConnectionOptions } from "node:tls";
 import { Client, call, type CallOptions } from "./client.js";
 import { Durability, Reason } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
-import { ClosedError, ConnectError, NotSentError, RefusedError, TimedOutError, TransientError, UnknownOutcomeError,
-  textOf, type WeirError } from "./errors.js";
+import { ClosedError, ConnectError, FencedSendError, NotSentError, RefusedError, TimedOutError, TransientError,
+  UnknownOutcomeError, textOf, type WeirError } from "./errors.js";
 import { bytesOf, draftFrame, type Payload, type Request } from "./exchange.js";
 import { Failures, runAtExit } from "./failures.js";
 import { Backoff, Fifo, Pipeline, type Report } from "./pipeline.js";
@@ -197,7 +197,7 @@ export class Producer {
     const frame = draftFrame(bytesOf(payload), durability);
     const at = this.#pipeline.writer.positionOf(position);
     report ??= this.#countFailure;
-    if (this.#pipeline.fenced !== undefined) throw this.#pipeline.fenced;
+    if (this.#pipeline.fenced !== undefined) throw new FencedSendError(this.#pipeline.fenced);
     if (this.#closed) throw new ClosedError("the producer is closed");
     if (this.#senders.length > 0 || !this.#pipeline.hasCapacity(frame.length)) {
       return this.#wait(frame, report, at, options?.signal);
@@ -230,7 +230,7 @@ export class Producer {
   #wait(frame: Buffer, report: Report, position: Buffer | undefined, signal: AbortSignal | undefined): Promise<void> {
     const limit = this.#maxWaitingBytes ?? (this.#pipeline.trouble === undefined ? BURST_BYTES : OUTAGE_BYTES);
     if (this.#senders.length > 0 && this.#waitingBytes + frame.length + SENDER_BYTES > limit) {
-      throw new TransientError("too many send calls are waiting, so the record was not accepted: await each send");
+      throw new NotSentError("too many send calls are waiting, so the record was not accepted: await each send");
     }
     this.#waitingBytes += frame.length + SENDER_BYTES;
     let sender: Sender;
@@ -355,7 +355,9 @@ export class Producer {
   /** Admits blocked senders, and resolves pending flushes once the pipeline is empty. */
   #settled(): void {
     const fenced = this.#pipeline.fenced;
-    while (fenced !== undefined && this.#senders.length > 0) this.#senders.shift()!.refused(fenced);
+    while (fenced !== undefined && this.#senders.length > 0) {
+      this.#senders.shift()!.refused(new FencedSendError(fenced));
+    }
     for (let next = this.#senders.first; next !== undefined; next = this.#senders.first) {
       const frame = next.frame;
       if (frame !== undefined && !this.#pipeline.hasCapacity(frame.length)) break;

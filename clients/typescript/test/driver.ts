@@ -79,7 +79,7 @@ const commands: Record<string, (a: string, b: string) => unknown> = {
   ),
   "send-at": (text, at) => producer!.sendAt(text, at, ({ state }) => void outcomes.push(`${text}=${state}`)),
   send: (text) => producer!.send(text, ({ state }) => void outcomes.push(`${text}=${state}`))
-    .catch((error: WeirError) => (error instanceof FencedError ? "fenced" : error.message)),
+    .catch((error: WeirError) => (error instanceof FencedError && !error.mayBeStored ? "fenced" : error.message)),
   flush: () => producer!.flush().then(() => outcomes.splice(0).join(" ")),
   logger(bytes, ms) {
     const options = { queueBytes: Number(bytes), closeTimeoutMs: Number(ms) };

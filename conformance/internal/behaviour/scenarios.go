@@ -11,7 +11,7 @@
 //	fork TEXT        the same in a forked child
 //	resume NAME N    name the producer, with at least N, and answer the number or "refused"; after other
 //	                 errors, ask again
-//	send TEXT        send a record with the producer, or answer "fenced"
+//	send TEXT        send a record with the producer, or answer "fenced" if it says that it sent nothing
 //	position NAME    name the producer, and answer "LAST @POSITION REFUSED LAST-REFUSED", or "refused"
 //	send-at TEXT POS send a record with a position
 //	handler MS       create a producer for request handlers, with a backoff of an hour if that can be set; close

@@ -104,7 +104,7 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 			defer d.mu.Unlock()
 			d.outcomes = append(d.outcomes, a+"="+name(o.State))
 		})
-		if errors.Is(err, weir.ErrFenced) {
+		if errors.Is(err, weir.ErrFenced) && !weir.MayBeStored(err) {
 			return "fenced", nil
 		}
 		return "ok", err

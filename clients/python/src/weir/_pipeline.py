@@ -137,7 +137,9 @@ class Pipeline:
     def add(self, frame: bytes, report: Report, position: bytes = b"") -> None:
         """Add a record, or raise FencedError."""
         if self._fenced is not None:
-            raise self._fenced.with_traceback(None)
+            refusal = FencedError(self._fenced.args[0])
+            refusal.may_be_stored = False  # unlike the records that were in flight
+            raise refusal
         if not self._records:
             self._bytes = 0  # an exception may have left it inexact
             self._failing_since = None

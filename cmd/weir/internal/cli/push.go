@@ -198,6 +198,8 @@ type tally struct {
 	missing uint64 // those of skipped that weir lacks
 	first   error  // error of the first unacked record
 	at      int    // its number
+	// mayBeStored is true unless every unacked record is known not to be stored.
+	mayBeStored bool
 }
 
 func (t *tally) add(n int, err error) {
@@ -207,6 +209,7 @@ func (t *tally) add(n int, err error) {
 		t.acked++
 		return
 	}
+	t.mayBeStored = t.mayBeStored || weir.MayBeStored(err)
 	if t.first == nil || n < t.at {
 		t.first, t.at = err, n
 	}
@@ -221,9 +224,13 @@ func (t *tally) report(w io.Writer, err error) error {
 	}
 	fmt.Fprintf(w, "%d of %d records acked\n", t.acked, t.read)
 	if t.first != nil {
+		fate := "are not stored"
+		if t.mayBeStored {
+			fate = "may or may not be stored"
+		}
 		err = errors.Join(err,
-			fmt.Errorf("%d records were not acked and may or may not be stored; the first is record %d: %w",
-				t.read-t.acked, t.skipped+uint64(t.at), t.first))
+			fmt.Errorf("%d records were not acked and %s; the first is record %d: %w",
+				t.read-t.acked, fate, t.skipped+uint64(t.at), t.first))
 	}
 	return err
 }

@@ -86,7 +86,7 @@ final class Pipeline {
 				left = changed.awaitNanos(left);
 			}
 			if (shut) {
-				throw fenced ? new WeirException.Fenced() : new WeirException.Closed("the producer is closed");
+				throw fenced ? new WeirException.Fenced(false) : new WeirException.Closed("the producer is closed");
 			}
 			waiting.add(e);
 			added++;
@@ -108,7 +108,7 @@ final class Pipeline {
 		lock.lock();
 		try {
 			if (fenced) {
-				throw Push.notSent(new WeirException.Fenced());
+				throw Push.notSent(new WeirException.Fenced(false));
 			}
 			if (shut) {
 				throw new WeirException.Closed("the producer is closed");

@@ -173,8 +173,17 @@ public abstract sealed class WeirException extends IOException {
 	public static final class Fenced extends UnknownOutcome {
 		private static final long serialVersionUID = 1;
 
-		Fenced() {
+		private final boolean wasAccepted;
+
+		/** wasAccepted is false for the record of a send that fails. */
+		Fenced(boolean wasAccepted) {
 			super("another producer has resumed under this name", null);
+			this.wasAccepted = wasAccepted;
+		}
+
+		@Override
+		public boolean mayBeStored() {
+			return wasAccepted;
 		}
 	}
 

@@ -88,7 +88,7 @@ final class Writer {
 					"it is for record " + progress.number() + ", not " + (settled + count));
 		}
 		if (progress.status() == Codec.Progress.FENCED) {
-			throw new WeirException.Fenced();
+			throw new WeirException.Fenced(true);
 		}
 		understood = true;
 		if (progress.status() == Codec.Progress.MAYBE_TWICE) {

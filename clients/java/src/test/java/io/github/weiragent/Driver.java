@@ -87,7 +87,7 @@ final class Driver {
 				try {
 					producer.send(words[1].getBytes(UTF_8), o -> outcomes.add(words[1] + "=" + name(o.state())));
 				} catch (WeirException.Fenced e) {
-					return "fenced";
+					return e.mayBeStored() ? "maybe stored" : "fenced";
 				}
 			}
 			case "flush" -> {
