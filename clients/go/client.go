@@ -5,10 +5,10 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 const defaultTimeout = 30 * time.Second
@@ -27,16 +27,19 @@ type Options struct {
 	TLS *tls.Config
 }
 
-// Client sends one frame at a time over a single connection. It connects on demand, and drops the
+// Client makes one call at a time over a single connection. It connects on demand, and drops the
 // connection after an error, when the daemon closes it, or when unsolicited data arrives. A push
 // waits within its timeout for a daemon that is down. It is safe for concurrent use; calls are
-// serialized.
+// serialized, except that concurrent calls of PushTracked are sent together.
 type Client struct {
 	opts        Options
 	sem         chan struct{} // serializes calls; guards out and conn
 	out         []byte        // write buffer
 	conn        *conn
 	connections int // how many it has opened; guarded by sem
+
+	mu      sync.Mutex
+	waiting []*trackedCall // whose frames are not sent yet; guarded by mu
 
 	lifetime context.Context // canceled by Close
 	abort    context.CancelFunc
@@ -62,32 +65,6 @@ func (c *Client) Push(ctx context.Context, d Durability, payload []byte) error {
 		return frame.Append(out, frame.Push, d, payload)
 	}, nil)
 	return err
-}
-
-// PushTracked is like Push, but also returns the record's coordinate, whose id it verifies against
-// the payload. A daemon without support for tracked pushes causes a NackError with reason
-// UnknownMessage.
-func (c *Client) PushTracked(ctx context.Context, d Durability, payload []byte) (Coordinate, error) {
-	if err := checkRecord(payload); err != nil {
-		return Coordinate{}, err
-	}
-	var at Coordinate
-	_, err := c.call(ctx, frame.PushTracked, func(out []byte) []byte {
-		return frame.Append(out, frame.PushTracked, d, payload)
-	}, func(reply []byte) error {
-		var err error
-		if at, err = frame.ParseCoordinate(reply); err != nil {
-			return err
-		}
-		if at.ID != record.ComputeID(at.Segment, at.Index, payload) {
-			return fmt.Errorf("%w: the record id does not match the payload", errReply)
-		}
-		return nil
-	})
-	if err != nil {
-		return Coordinate{}, err
-	}
-	return at, nil
 }
 
 // PushBatch sends 1 to 2048 records in one frame of at most 16 MiB. The daemon's record limit may

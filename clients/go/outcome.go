@@ -1,7 +1,7 @@
 // Package weir is the Go client for the weir daemon, which stores records on the local disk until
 // they are delivered.
 //
-// Client sends one frame at a time and waits for the reply. Producer accepts records from many
+// Client makes one call at a time and waits for the reply. Producer accepts records from many
 // goroutines, keeps several batches in flight, reconnects automatically, and reports each record's
 // outcome. A request handler calls the Push of a shared Producer.
 //

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"errors"
@@ -131,6 +132,50 @@ func TestPushTracked(t *testing.T) {
 		if !strings.Contains(string(text), at.ID.String()) {
 			t.Errorf("nothing was delivered under %v:\n%s", at.ID, text)
 		}
+	}
+}
+
+// The input stays open, so the command must answer each line without waiting for more, and end by itself.
+func TestPushTrackedPrintsInOrderAndStopsAtARefusal(t *testing.T) {
+	dir, config := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "weir.toml")
+	weirtest.WriteFile(t, config, "[socket]\nmax_payload_bytes = 100\n")
+	weirtest.Start(t, dir, "--config", config)
+	cmd := exec.CommandContext(t.Context(), weirtest.Binary(t), "push", "--tracked", "--data-dir", dir)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	stdin, inErr := cmd.StdinPipe()
+	stdout, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	printed := bufio.NewScanner(stdout)
+	wantPrinted := func(payload string) {
+		t.Helper()
+		var at record.Coordinate
+		var id string
+		printed.Scan()
+		_, err := fmt.Sscan(printed.Text(), &at.Segment, &at.Index, &id)
+		if err != nil || id != record.ComputeID(at.Segment, at.Index, []byte(payload)).String() {
+			t.Fatalf("%q is not the coordinate of %q: %v", printed.Text(), payload, err)
+		}
+	}
+	fmt.Fprint(stdin, "the first\n")
+	wantPrinted("the first")
+	const records = 5000
+	var rest strings.Builder
+	for n := range records {
+		fmt.Fprintln(&rest, n)
+	}
+	fmt.Fprint(stdin, rest.String()+strings.Repeat("x", 101)+"\nafter the refusal\n")
+	for n := range records {
+		wantPrinted(fmt.Sprint(n))
+	}
+	if printed.Scan() || cmd.Wait() == nil || !strings.Contains(stderr.String(), "not stored; the first is record 5002") {
+		t.Errorf("it went on with %q, and said: %s", printed.Text(), &stderr)
+	}
+	weirtest.AwaitEmpty(t, dir)
+	if got := len(weirtest.Delivered(t, dir).Counts()); got != records+1 {
+		t.Errorf("%d records were delivered, want %d", got, records+1)
 	}
 }
 

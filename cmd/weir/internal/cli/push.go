@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -233,35 +232,6 @@ func (t *tally) report(w io.Writer, err error) error {
 				t.read-t.acked, fate, t.skipped+uint64(t.at), t.first))
 	}
 	return err
-}
-
-func pushTracked(ctx context.Context, s streams, o pushOptions, c *weir.Client, in *input,
-	tier record.Durability, t *tally,
-) error {
-	out := json.NewEncoder(s.out)
-	for in.next() {
-		t.read++
-		at, err := c.PushTracked(ctx, tier, in.record())
-		t.add(t.read, err)
-		switch {
-		case err != nil && weir.StateOf(err) == weir.Refused:
-			return nil // the tally reports it
-		case err != nil:
-			continue
-		case o.asJSON:
-			err = out.Encode(struct {
-				Segment string    `json:"segment"`
-				Index   uint64    `json:"index"`
-				ID      record.ID `json:"id"`
-			}{at.Segment, at.Index, at.ID})
-		default:
-			_, err = fmt.Fprintf(s.out, "%s\t%d\t%s\n", at.Segment, at.Index, at.ID)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return in.err()
 }
 
 func pushBatched(ctx context.Context, s streams, o pushOptions, in *input, tier record.Durability,
