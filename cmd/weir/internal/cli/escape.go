@@ -15,10 +15,17 @@ type safeJSON struct {
 }
 
 func (s *safeJSON) Write(p []byte) (int, error) {
+	if len(s.partial) == 0 && plainBytes(p) == len(p) {
+		return s.out.Write(p)
+	}
 	in, out := append(s.partial, p...), make([]byte, 0, len(p))
 	for len(in) > 0 && utf8.FullRune(in) {
+		if n := plainBytes(in); n > 0 {
+			out, in = append(out, in[:n]...), in[n:]
+			continue
+		}
 		r, n := utf8.DecodeRune(in)
-		if r > '~' && (unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)) {
+		if unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) {
 			out = fmt.Appendf(out, `\u%04x`, r)
 		} else {
 			out = append(out, in[:n]...)
@@ -30,4 +37,14 @@ func (s *safeJSON) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	return len(p), nil
+}
+
+// plainBytes returns the length of the start of text that needs no look at its characters.
+func plainBytes(text []byte) int {
+	for i, b := range text {
+		if b > '~' {
+			return i
+		}
+	}
+	return len(text)
 }

@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"strconv"
 	"text/tabwriter"
 	"time"
 	"unicode/utf8"
@@ -16,10 +19,12 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/storage/userdir"
+	"github.com/weir-agent/weir/sinks/filesink"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -177,33 +182,47 @@ func newSegmentInspect(s streams) *cobra.Command {
 
 // dumpedRecord is a record as printed by segment dump.
 type dumpedRecord struct {
-	record.Coordinate
-	Source   string
-	Appended time.Time
-	Payload  []byte
-	Origin   *firstWeir
+	ID       record.ID      `json:"id"`
+	Segment  string         `json:"segment"`
+	Index    uint64         `json:"index"`
+	Source   string         `json:"source,omitempty"`
+	Appended time.Time      `json:"appended"`
+	Origin   *firstWeir     `json:"origin,omitempty"`
+	Request  *dumpedRequest `json:"request,omitempty"`
+	Payload  string         `json:"payload,omitempty"`
+	Base64   []byte         `json:"payload_base64,omitempty"`
 }
 
-// MarshalJSON implements json.Marshaler.
-func (d dumpedRecord) MarshalJSON() ([]byte, error) {
-	out := struct {
-		ID       record.ID      `json:"id"`
-		Segment  string         `json:"segment"`
-		Index    uint64         `json:"index"`
-		Source   string         `json:"source,omitempty"`
-		Appended time.Time      `json:"appended"`
-		Origin   *firstWeir     `json:"origin,omitempty"`
-		Request  *dumpedRequest `json:"request,omitempty"`
-		Payload  string         `json:"payload,omitempty"`
-		Base64   []byte         `json:"payload_base64,omitempty"`
-	}{ID: d.ID, Segment: d.Segment, Index: d.Index, Appended: d.Appended, Origin: d.Origin}
-	if d.Source != config.Socket { // which may also mean that the log does not record sources
-		out.Source = d.Source
+// appendDumped appends r as a line of segment dump.
+func appendDumped(dst []byte, r *record.Record, source string, opener *opening.Opener) ([]byte, error) {
+	payload, origin := unwrap(opener, *r)
+	d := dumpedRecord{ID: r.ID, Segment: r.Segment, Index: r.Index, Appended: r.Appended, Origin: origin}
+	if source != config.Socket { // which may also mean that the log does not record sources
+		d.Source = source
 	}
-	if out.Request = requestOf(d.Payload); out.Request == nil {
-		out.Payload, out.Base64 = textOf(d.Payload), binaryOf(d.Payload)
+	d.Request = requestOf(payload)
+	if d.Request == nil && d.Origin == nil {
+		return d.appendPlain(dst, payload), nil
 	}
-	return json.Marshal(out)
+	if d.Request == nil {
+		d.Payload, d.Base64 = textOf(payload), binaryOf(payload)
+	}
+	line, err := json.Marshal(d)
+	return append(append(dst, line...), '\n'), err
+}
+
+// appendPlain appends the line of a record without an origin or a request. Most are such records, and encoding/json
+// would take three times as long. The names of segments and sources have no character that needs an escape.
+func (d dumpedRecord) appendPlain(dst, payload []byte) []byte {
+	dst = d.ID.AppendText(append(dst, `{"id":"`...))
+	dst = append(append(dst, `","segment":"`...), d.Segment...)
+	dst = strconv.AppendUint(append(dst, `","index":`...), d.Index, 10)
+	if d.Source != "" {
+		dst = strconv.AppendQuote(append(dst, `,"source":`...), d.Source)
+	}
+	dst = d.Appended.AppendFormat(append(dst, `,"appended":"`...), time.RFC3339Nano)
+	dst = filesink.AppendPayload(append(dst, `",`...), payload, false)
+	return append(dst, "}\n"...)
 }
 
 // dumpedRequest is a stored HTTP request in printable form.
@@ -217,6 +236,9 @@ type dumpedRequest struct {
 
 // requestOf decodes the HTTP request stored in payload. It returns nil for any other payload.
 func requestOf(payload []byte) *dumpedRequest {
+	if !storedhttp.Is(payload) { // the usual case, in which Decode would build an error
+		return nil
+	}
 	r, err := storedhttp.Decode(payload)
 	if err != nil {
 		return nil
@@ -249,7 +271,7 @@ func newSegmentDump(s streams) *cobra.Command {
 	withDataDir(cmd, func(dir dataDir, args []string) error {
 		out, done := outputWithProgress(s)
 		defer done()
-		enc := json.NewEncoder(&safeJSON{out: out})
+		buffered := bufio.NewWriterSize(&safeJSON{out: out}, 64<<10)
 		damaged := false
 		routes, err := inventory.ReadNumbers(dir.path)
 		if err != nil {
@@ -262,10 +284,13 @@ func newSegmentDump(s streams) *cobra.Command {
 					damaged = true
 					return printDamage(s.err, d)
 				}
-				payload, origin := unwrap(opener, *r)
-				return enc.Encode(dumpedRecord{r.Coordinate, routes[r.Source].Source, r.Appended, payload, origin})
+				line, err := appendDumped(buffered.AvailableBuffer(), r, routes[r.Source].Source, opener)
+				if err == nil {
+					_, err = buffered.Write(line)
+				}
+				return err
 			})
-			return err
+			return cmp.Or(err, buffered.Flush())
 		})
 		if err == nil && damaged {
 			return command.ErrSilent
