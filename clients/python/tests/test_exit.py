@@ -49,3 +49,32 @@ def test_a_producer_that_outlives_its_loop_reports_the_cause() -> None:
     said = run("asyncio.run(weir.AsyncProducer(sys.argv[1]).send('x'))", "/nowhere")
     assert "1 records were not acked" in said
     assert "No such file" in said
+
+
+GEVENT_FORK = """
+import gevent.monkey
+gevent.monkey.patch_all()
+import os, sys, time, weir
+parent, path = os.getpid(), sys.argv[1] + ".later"
+producer = weir.Producer(path, min_backoff=0.001, max_backoff=0.001)
+for _ in range(20):
+    producer.send("x", lambda _: os.getpid() == parent or print("a child ran a callback", flush=True))
+time.sleep(0)  # the producer's greenlet begins
+child = os.fork()
+if child == 0:
+    os.symlink(sys.argv[1], path)
+    with weir.Producer(path) as own:
+        for _ in range(20):  # each push lets the other greenlets run
+            own.push("y")
+    os._exit(0)
+assert os.waitpid(child, 0)[1] == 0
+producer.close()
+"""
+
+
+def test_a_child_under_gevent_runs_no_callback_of_its_parent() -> None:
+    daemon = Daemon("discard")
+    try:
+        assert subprocess.check_output([sys.executable, "-c", GEVENT_FORK, daemon.socket], timeout=300) == b""
+    finally:
+        daemon.close()

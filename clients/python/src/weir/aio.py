@@ -1,4 +1,4 @@
-"""The asyncio client and producer. Each instance serves one event loop at a time."""
+"""The asyncio client and producer."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import os
 import random
 import socket
 import ssl
+import threading
 import time
 from types import TracebackType
 from typing import Callable, List, Optional, Sequence, Type
@@ -24,6 +25,7 @@ from .errors import (
     ClosedError,
     ConnectError,
     NotAckedError,
+    NotSentError,
     Outcome,
     RefusedError,
     Standing,
@@ -38,6 +40,8 @@ from ._link import READ_BYTES
 from ._pipeline import Backoff, Pipeline, Report
 from .producer import DEFAULT_IN_FLIGHT, DEFAULT_IN_FLIGHT_BYTES, MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS, _is_normal
 from ._session import Session
+
+_OTHER_LOOP = "the producer belongs to another event loop, which is still open: use a weir.Producer for several threads"
 
 
 async def _connect(path: str, ssl_context: ssl.SSLContext | None) -> socket.socket:
@@ -217,9 +221,12 @@ class AsyncClient:
 class AsyncProducer:
     """The asyncio version of Producer, which documents the arguments.
 
-    Use it in one event loop, which also runs the callbacks. Records sent in the same
-    loop iteration are written together. Close it before the loop ends: after that it can only report
-    on standard error what was not acked.
+    It belongs to the first event loop that uses it, which also runs the callbacks. Once that loop is
+    closed, the next one takes over, with the pending records. Until then another loop can only push, and
+    only if the producer has no name. Its other calls fail at once.
+
+    Records sent in the same loop iteration are written together. Close the producer before the last loop
+    ends: after that it can only report on standard error what was not acked.
     """
 
     def __init__(
@@ -248,9 +255,16 @@ class AsyncProducer:
         self._pipeline = Pipeline(self._in_flight, self._in_flight_bytes, self._timeout)
         self._failures = Failures(self._path)
         self._pid = os.getpid()
-        self._timeouts = Timeouts()  # of the pushes
         self._session: Optional[Session] = None
         self._watcher: Watcher | None = None  # of the session's socket
+        self._choosing = threading.Lock()  # guards changes of the next two
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._deputy: AsyncProducer | None = None  # serves the pushes of other loops
+        self._start_loop()
+
+    def _start_loop(self) -> None:
+        """Create the state that belongs to one event loop."""
+        self._timeouts = Timeouts()  # of the pushes
         self._lock: Optional[asyncio.Lock] = None  # keeps blocked senders in order
         self._changed: Optional[asyncio.Future[None]] = None  # done when there are new outcomes
         self._pumping: Optional[asyncio.Handle] = None  # the scheduled _pump call
@@ -285,6 +299,9 @@ class AsyncProducer:
         """See Producer.push. Canceling the call withdraws the record, unless it has been sent."""
         seconds = seconds_of(timeout, self._timeout)
         frame = _exchange.push_frame(payload, durability)
+        self._leave_parent()
+        if not (self._closed or self._pipeline._writer.name or self._enter_loop()):
+            return await self._deputy_for_other_loops().push(payload, seconds, durability=durability)
         self._check()
         loop = asyncio.get_running_loop()
         ended: asyncio.Future[None] = loop.create_future()
@@ -346,6 +363,7 @@ class AsyncProducer:
     async def flush(self) -> None:
         """Wait until every accepted record has an outcome. Raise as Producer.flush does."""
         self._leave_parent()
+        self._require_loop()
         await self._await_outcomes()
         self._failures.raise_new()
 
@@ -367,6 +385,7 @@ class AsyncProducer:
         Raise NotAckedError if any record without a callback was not acked.
         """
         self._leave_parent()
+        self._require_loop()
         self._pipeline._pushes.shut = True
         try:
             await asyncio.wait_for(self._await_outcomes(), timeout)
@@ -383,7 +402,16 @@ class AsyncProducer:
                     handle.cancel()
             self._notify()
         _exit.unregister(self._at_exit)
+        await self._close_deputies(timeout)
         self._failures.raise_all()
+
+    async def _close_deputies(self, timeout: Optional[float]) -> None:
+        """Close the first deputy whose loop allows it, which closes the next. The others end with their pushes."""
+        deputy = self._deputy
+        while deputy is not None and not deputy._enter_loop():
+            deputy = deputy._deputy
+        if deputy is not None:
+            await deputy.close(timeout)
 
     async def __aenter__(self) -> AsyncProducer:
         return self
@@ -413,6 +441,42 @@ class AsyncProducer:
         self._leave_parent()
         if self._closed or self._pid != os.getpid():
             raise ClosedError("the producer is closed or belongs to another process")
+        if not self._enter_loop():
+            raise NotSentError(f"the record was not sent: {_OTHER_LOOP}")
+
+    def _require_loop(self) -> None:
+        if not self._closed and self._pid == os.getpid() and not self._enter_loop():
+            raise RuntimeError(f"weir: {_OTHER_LOOP}")
+
+    def _enter_loop(self) -> bool:
+        """Move to the running loop, unless the producer's own is still open. Return whether it is in that loop."""
+        loop = asyncio.get_running_loop()
+        if self._loop is loop:
+            return True
+        with self._choosing:
+            if self._loop is not None and not self._loop.is_closed():
+                return False
+            self._loop = loop
+        self._start_loop()
+        if self._session is not None:
+            self._watcher = Watcher(self._session.sock, self._read, self._write)
+            self._write()
+        if self._pumping is None:
+            self._pumping = loop.call_soon(self._pump)
+        return True
+
+    def _deputy_for_other_loops(self) -> AsyncProducer:
+        """Return a producer like this one. It can have its own deputy, so there is one for each loop that is open."""
+        with self._choosing:
+            if self._deputy is None:
+                self._deputy = AsyncProducer(
+                    self._path,
+                    in_flight=self._in_flight,
+                    in_flight_bytes=self._in_flight_bytes,
+                    timeout=self._timeout,
+                    ssl_context=self._ssl_context,
+                )
+            return self._deputy
 
     async def _change(self) -> None:
         if self._changed is None:

@@ -348,38 +348,47 @@ class Producer:
 
     def _run(self) -> None:
         """Drive I/O in the background, so that records progress without further calls."""
+        # Under gevent this is a greenlet, which a forked child inherits. There it must end, and leave the records to
+        # the parent.
+        pid, wake = os.getpid(), self._wake
         while True:
-            self._wake.get()
+            wake.get()
             idle = False
             while not idle:
-                self._pause()
-                while not self._wake.empty():  # the step below serves all who have signaled so far
-                    self._wake.get()
+                self._pause(wake)
+                while not wake.empty():  # the step below serves all who have signaled so far
+                    wake.get()
                 with self._lock:
-                    if self._closed:
+                    if self._closed or os.getpid() != pid:
                         return
-                    self._step(0.0)
+                    try:
+                        self._step(0.0)
+                    except _Forked:
+                        return
                     idle = not self._pipeline and not self._pipeline._pushes
                     self._awake = not idle
 
-    def _pause(self) -> None:
+    def _pause(self, wake: queue.SimpleQueue[None]) -> None:
         """Wait, without the lock, until the next step is due. A push has a caller waiting, so it does not linger."""
         session = self._session
         if self._closed:
             return
         if not self._pipeline._has_pushes:
             with contextlib.suppress(queue.Empty):
-                self._wake.get(timeout=max(0.0, self._linger))
+                wake.get(timeout=max(0.0, self._linger))
         elif session is None:
             with contextlib.suppress(queue.Empty):
-                self._wake.get(timeout=max(0.0, min(self._until_retry(), RECONNECT_SECONDS)))
+                wake.get(timeout=max(0.0, min(self._until_retry(), RECONNECT_SECONDS)))
         elif self._pipeline.in_flight:
             _poll.ready(session.sock, session.blocked, _PUSH_LINGER_SECONDS)
 
     def _step(self, until: float) -> None:
         """Write and read once. Block no later than until, and for at most _SLICE_SECONDS."""
         pause = max(0.0, min(until - time.monotonic(), _SLICE_SECONDS))
-        if self._session is None and not self._connect(pause):
+        pid = self._pid
+        is_connected = self._session is not None or self._connect(pause)
+        _check_not_forked(pid)
+        if not is_connected:
             return
         session = self._session
         assert session is not None
@@ -389,7 +398,9 @@ class Producer:
             error = session.write()
             if error is None and self._pipeline.in_flight:
                 self._poller.register(session.sock, _poll.POLLIN | (_poll.POLLOUT if session.blocked else 0))
-                for _, event in self._poller.poll(pause * 1000):
+                events = self._poller.poll(pause * 1000)
+                _check_not_forked(pid)
+                for _, event in events:
                     if event & ~_poll.POLLOUT:
                         error = session.read()
                 error = error or session.check_timeout()
@@ -431,6 +442,17 @@ class Producer:
             progressed = self._session.end(error)
             self._session = None
             self._back_off(progressed)
+
+
+class _Forked(ClosedError):
+    """Ends a call that began in the parent, and that a greenlet continues in a forked child."""
+
+    may_be_stored = True  # by the parent
+
+
+def _check_not_forked(pid: int) -> None:
+    if os.getpid() != pid:
+        raise _Forked("the call belongs to the parent process")
 
 
 def _is_normal(error: BaseException | None) -> bool:
