@@ -73,9 +73,10 @@ class Daemon:
         found: Dict[str, Set[str]] = {}
         with open(self.delivered, encoding="utf-8") as lines:
             for line in lines:
-                if line.endswith("\n"):  # skip a partly written line
-                    record = json.loads(line)
-                    found.setdefault(record["payload"], set()).add(record["id"])
+                if not line.endswith("\n"):  # it is partly written, and the next read would begin in its middle
+                    break
+                record = json.loads(line)
+                found.setdefault(record["payload"], set()).add(record["id"])
         return found
 
 
