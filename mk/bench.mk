@@ -58,7 +58,6 @@ bench-smoke: build $(BIN)/grpc-bench ## run each benchmark briefly, to check tha
 	$(BIN)/weir-bench memory --duration 100ms --passes 1 --rates 0,10000 --svg $(BIN)/memory.svg
 	$(BIN)/weir-bench drain --passes 1 --records 10000
 	$(BIN)/weir-bench order --records 2000 --waiting 2000 --unique-keys 2000 --duration 1s --zipf-duration 1s
-	$(BIN)/weir-bench upgrade $(BIN)/weir --records 10000
 	$(BIN)/weir-bench replay --duration 100ms --passes 1 --records 10000
 	$(BIN)/weir-bench wear --duration 2s
 	$(BIN)/weir-bench outbox --rows 5000 --duration 200ms --rounds 1

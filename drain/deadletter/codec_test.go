@@ -86,7 +86,6 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-// Only the files that need it get the version that earlier releases refuse.
 func TestLettersKeepEverySource(t *testing.T) {
 	disk := vfstest.NewDisk()
 	s, want := openStore(t, disk, Options{}), lettersOf(0, 256, 20)

@@ -64,9 +64,3 @@ func TestValues(t *testing.T) {
 	server.Exec("CREATE USER writer IDENTIFIED BY '"+mysqltest.Password+"'", "GRANT INSERT ON weir.* TO writer")
 	t.Run("migrations with only INSERT", db.WantMigrations)
 }
-
-func BenchmarkAgainstRelease(b *testing.B) {
-	server := mysqltest.Start(b)
-	server.Exec(sqltest.OrdersTable)
-	sqltest.CompareThroughput(b, "mysql", server.URL("weir"), mysqltest.PasswordFile(b), server.Exec)
-}

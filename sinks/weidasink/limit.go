@@ -33,8 +33,8 @@ const (
 // crossed the network. There are two bounds:
 //
 //   - room is what the receiver has stated last, less what has been sent since.
-//   - estimate bounds the bytes in flight when the stated room does not explain a refusal: the receiver is older than
-//     1.6.0, it is busy or misconfigured, or other senders took the room. As in TCP's slow start, it falls to what was
+//   - estimate bounds the bytes in flight when the stated room does not explain a refusal: the receiver states none,
+//     it is busy or misconfigured, or other senders took the room. As in TCP's slow start, it falls to what was
 //     accepted, and grows with each confirm.
 //
 // A record above either bound is sent only once the receiver has answered an inquiry for its size. The zero value has

@@ -24,7 +24,7 @@ var (
 	errNoAnswer       = errors.New("the hub or broker is not responding: check that it runs")
 	// errNoProgress means an attempt stalled for Options.Timeout.
 	errNoProgress = errors.New("timed out: the hub or broker is connected, but does not read or confirm records")
-	errNoRequests = errors.New("this broker takes no OTLP or stored requests: upgrade it to 1.2.0 or later")
+	errNoRequests = errors.New("this receiver takes no record batches, which OTLP and stored requests need: upgrade it")
 )
 
 // confirmOutcome maps a confirm to an outcome.

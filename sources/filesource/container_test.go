@@ -180,20 +180,13 @@ func TestHeldTextIsLostOnlyWithAReport(t *testing.T) {
 	}
 }
 
-func TestHeldTextSurvivesAChangeOfOptionsOrRelease(t *testing.T) {
+func TestHeldTextSurvivesAChangeOfOptions(t *testing.T) {
 	r := newRig(t, Options{Paths: []string{"0.log"}, Container: true})
 	first := criLine("stdout", "F", "first")
 	r.write("0.log", first+criLine("stderr", "P", "held")+criLine("stdout", "F", "second"))
 	s := r.open()
 	poll(s, time.Now())
 	s.stop()
-	var earlierRelease struct {
-		Offset int `cbor:"10,keyasint"`
-	}
-	r.must(cbor.Unmarshal([]byte(s.store.progress(s.streams[0].position).Value), &earlierRelease))
-	if earlierRelease.Offset != len(first) {
-		t.Errorf("an earlier release would resume at %d, and the held line is at %d", earlierRelease.Offset, len(first))
-	}
 	r.set.Container = false
 	if got := r.settle(r.open()); !slices.Equal(got, []string{"first", "second", "held"}) {
 		t.Errorf("got %q", got)

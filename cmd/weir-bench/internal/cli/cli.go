@@ -131,7 +131,6 @@ func newRoot(out io.Writer) *cobra.Command {
 		newDrain(),
 		newReplay(),
 		newDelivery(),
-		newUpgrade(out),
 		newWear(out),
 		newRecover(out),
 		newHostile(out),

@@ -68,7 +68,7 @@ func newDrain() *cobra.Command {
 				})
 			}
 			cases = append(cases, c.drainCase("weir", format, n))
-			if *other != "" && format != lokiWithFields && format != rawSigned { // older versions lack these
+			if *other != "" {
 				cases = append(cases, older.drainCase("other", format, n))
 			}
 		}
