@@ -57,7 +57,7 @@ func TestAWaitFailsUntilTheOperatorHasDealtWithWhatIsMissing(t *testing.T) {
 	a := newOwnAPI(t)
 	a.startWith(typedSink + "payload = 'json'\n")
 	a.push("text\n{}")
-	a.want("drain wait", 1, "1 dead letter, run weir deadletter list")
+	a.want("drain wait", 1, "except 1 dead letter weir: To see why, run weir deadletter list")
 	a.run("deadletter drop --all --yes", 0)
 	a.want("drain wait", 0, "everything is delivered")
 

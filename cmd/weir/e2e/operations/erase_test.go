@@ -62,10 +62,10 @@ func TestErasureLeavesNoBytes(t *testing.T) {
 			dropped := strings.Fields(s.track("bad secret"))[2]
 			s.track("bad but kept")
 			s.push("socket", "good", 5, 10)
-			s.run("drain wait")
+			s.awaitIdle()
 			s.run("segment seal")
 			s.push("socket", "good", 5, 10) // into a reused file, without overwriting all of it
-			s.run("drain wait")
+			s.awaitIdle()
 			s.run("deadletter drop --yes " + dropped)
 			s.expect(false, "erase", "pass --yes")
 			if len(s.filesWith("secret")) == 0 {
@@ -136,7 +136,7 @@ func TestErasureNamesTheLettersOfARemovedSink(t *testing.T) {
 		s.push("socket", "good", 1, 10) // a rejection is final only while the sink accepts other records
 		return st.DeadLetters.Final == 2
 	})
-	s.run("drain wait")
+	s.awaitIdle()
 	s.run("deadletter drop --yes --sink-name a " + id)
 	s.stop()
 	delete(s.sinks, "b")

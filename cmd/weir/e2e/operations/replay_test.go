@@ -94,7 +94,7 @@ func TestReplayLeavesOutWhatWasNotDelivered(t *testing.T) {
 	s.push("socket", "good", 2, 10)
 	s.run("drain discard --yes")
 	s.push("socket", "good", 3, 10)
-	s.run("replay --since 1h", "replayed 5 records", "3 records that the daemon has yet",
+	s.expect(false, "replay --since 1h", "replayed 5 records", "3 records that the daemon has yet",
 		"1 record in the dead-letter queue", "2 discarded")
 	s.wantAccepted("default", 10)
 	s.run("deadletter drop --yes " + badID)

@@ -157,7 +157,7 @@ var procedures = map[string]func(s *site){
 		}
 		s.run("status", "wab.max_bytes")
 		s.answer("b", 0)
-		s.run("drain wait")
+		s.awaitIdle()
 		s.run("segment seal")
 	},
 	"The destination lost delivered records": func(s *site) {
@@ -171,7 +171,7 @@ var procedures = map[string]func(s *site){
 		s.retention = "24h"
 		s.reload("wab.retention")
 		s.answer("b", 0)
-		s.run("drain wait")
+		s.awaitIdle()
 		s.run("segment seal")
 		s.until("a retained segment", func(st admin.Status) bool { return st.Retention.Bytes > 0 })
 		for _, name := range s.retainedFiles() {

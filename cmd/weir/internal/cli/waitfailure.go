@@ -31,9 +31,11 @@ func describePause(st *admin.Status) string {
 func adviseOnFailure(st *admin.Status, rest completion.Rest) string {
 	var advice strings.Builder
 	if rest.Dead+rest.Parked > 0 {
-		letters := admin.DeadLetters{Records: rest.Dead + rest.Parked, Parked: rest.Parked}
-		fmt.Fprintf(&advice, "\nFor the reasons of the %s, run weir deadletter list. Then use weir deadletter requeue "+
-			"or drop", letters.Describe())
+		if len(rest.Losses) > 0 || rest.UnreadableSegments > 0 { // The first line is then about those.
+			letters := admin.DeadLetters{Records: rest.Dead + rest.Parked, Parked: rest.Parked}
+			advice.WriteString("\nweir also has " + letters.Describe())
+		}
+		advice.WriteString("\nTo see why, run weir deadletter list. Then use weir deadletter requeue or drop")
 	}
 	if len(rest.Losses) == 0 && !rest.HasLostItems {
 		return advice.String()
