@@ -100,8 +100,7 @@ func TestClusterRefusesALongMessageWhoseOwnerIsLost(t *testing.T) {
 	}
 }
 
-// While a queue restarts, an owner of an earlier release refuses one-way messages without any report. The proxy
-// must not wait for ever.
+// If an owner never reports on a one-way message, the proxy must not wait for ever.
 func TestClusterEndsTheReportsOfAnEarlierTerm(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startQueue(t, 3)
@@ -124,10 +123,16 @@ func TestClusterEndsTheReportsOfAnEarlierTerm(t *testing.T) {
 		})
 		e.updateRoute(ctx)
 	}
-	owner, err := n.inner.Replier(e.path) // it grants no leases, and takes no one-way messages
+	owner, err := n.inner.Replier(e.path) // it grants leases, but takes no one-way messages
 	check(err)
-	go owner.Serve(ctx, func(_ context.Context, in *weida.IncomingRequest) error {
-		return in.Refuse(weida.CodeUnsupported, "")
+	go owner.Serve(ctx, func(ctx context.Context, in *weida.IncomingRequest) error {
+		reply, err := in.Reply(ctx, weida.Meta{})
+		if err != nil {
+			return err
+		}
+		_, err = reply.Write([]byte{1})
+		<-ctx.Done()
+		return err
 	})
 	beginTerm(1)
 	front, err := n.inner.Puller("/front")
