@@ -22,12 +22,16 @@ import (
 // host are copied from the settings.
 //
 //	place   a value is          it must not
-//	path    percent-encoded     be empty, . or ..
+//	path    percent-encoded     be empty, or have a . or .. element
 //	query   percent-encoded
 //	header  sent as it is       have control characters, or white space at either end
 
 // braces matches a field or a placeholder.
 var braces = regexp.MustCompile(`\{[^{}]*\}`)
+
+// dotElement matches what some server takes for a . or .. in a path. Windows separates elements with a backslash,
+// Tomcat ignores what follows a semicolon, and a chain of proxies may decode twice.
+var dotElement = regexp.MustCompile(`(?i)(?:^|[/\\]|%2f|%5c)(?:\.|%2e){1,2}(?:$|[/\\;?#]|%2f|%5c)`)
 
 const (
 	// standIn takes the place of each field in settings.url.
@@ -125,9 +129,13 @@ func encodeQueryText(text string) (string, error) {
 	return strings.ReplaceAll(text, " ", "%20"), err
 }
 
+// inPath refuses a dot element even though its slashes are encoded, because some proxies decode them first.
 func inPath(value string) (string, error) {
-	if value == "" || value == "." || value == ".." {
-		return "", errors.New("is empty, . or .., which would name another path")
+	if value == "" {
+		return "", errors.New("is empty, which would name another path")
+	}
+	if strings.ContainsAny(value, ".%") && dotElement.MatchString(value) {
+		return "", errors.New("has a . or .. element, which would name another path")
 	}
 	return url.PathEscape(value), nil
 }

@@ -24,7 +24,7 @@ func TestAValueStaysOneSegmentParameterOrHeader(t *testing.T) {
 		HeaderFields: map[string]string{"x-value": "{.v}"}, Headers: map[string]string{"X-Literal": "{.v}"},
 	})
 	for i, value := range []string{
-		"7", "a/b", "../up", "//other.invalid/", "@other.invalid", "50%", "%2F", "%2e%2e", "a?b=c&d", "a#b", "a+b c",
+		"7", "a/b", "//other.invalid/", "@other.invalid", "50%", "%2F", "a?b=c&d", "a#b", "a+b c",
 		`a\b;c`, "Zoë 日本", "...", "{.v}", "{id}", "a\tb", "*", "_bulk", strings.Repeat("é", 1024),
 	} {
 		wantOutcomes(t, s.Deliver(t.Context(), sinktest.BatchOf(withValue(value))), "delivered")

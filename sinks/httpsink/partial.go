@@ -24,8 +24,7 @@ type itemResult struct {
 const bulkFields = "errors,items.*.status,items.*.error,items.*.failure_store"
 
 // applyItemResults fills the unset entries of out from a response that may have per-record results.
-// sent is the number of such entries. If Options.Partial requires per-record results and they
-// cannot be parsed, all of these records are retried.
+// sent is the number of such entries. If a bulk response cannot be parsed, all of these records are retried.
 func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body []byte) {
 	cfg := a.sink.cfg
 	var items []itemResult
@@ -36,8 +35,12 @@ func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body [
 	case status == http.StatusMultiStatus:
 		items, err = parseMultiStatus(body, sent)
 	}
-	if items == nil && (err == nil || cfg.Partial == PartialNone) { // the status applies to the whole batch
-		items, err = make([]itemResult, sent), nil
+	if err != nil && status == http.StatusMultiStatus {
+		outcome.Fill(out, a.unreadMultiStatus(err))
+		return
+	}
+	if items == nil && err == nil { // the status applies to the whole batch
+		items = make([]itemResult, sent)
 		for i := range items {
 			items[i].status = status
 		}
@@ -61,6 +64,30 @@ func (a *attempt) applyItemResults(out []sinks.Outcome, sent, status int, body [
 			out[i].Isolated = out[i].Verdict == sinks.Reject && accepted
 		}
 	}
+}
+
+// unreadMultiStatus returns the outcome of a 207 that does not say which records have failed. The sink then sends
+// nothing until a reload, because each further attempt would store the accepted records again.
+func (a *attempt) unreadMultiStatus(why error) sinks.Outcome {
+	if _, isMapped := a.sink.cfg.Status["207"]; isMapped { // The user says that it is a success.
+		return sinks.Outcome{Verdict: sinks.Delivered, Status: http.StatusMultiStatus}
+	}
+	o := sinks.Outcome{Verdict: sinks.Hold, Status: http.StatusMultiStatus}
+	o.Reason = a.Reason(`the endpoint answered 207, and weir cannot tell which records it has stored. If it has all, set ` +
+		`status = { 207 = "delivered" } in [sink.http]. weir sends nothing until a reload (` + why.Error() + ")")
+	later := o
+	later.Unsent = true
+	a.sink.unproven.Store(&later)
+	return o
+}
+
+// multiStatusOutcome returns the outcome of a 207 to a request with one record, which may have several items.
+func (a *attempt) multiStatusOutcome(o sinks.Outcome, body []byte) sinks.Outcome {
+	items, err := parseMultiStatus(body, -1)
+	if err != nil {
+		return a.unreadMultiStatus(err)
+	}
+	return a.worstOutcome(o, items)
 }
 
 func (a *attempt) itemOutcome(item itemResult) sinks.Outcome {
@@ -127,7 +154,7 @@ func parseBulk(body []byte, n int) ([]itemResult, error) {
 }
 
 // parseMultiStatus parses the body of a 207 response: an array of n objects with a status, in
-// request order. The array may be wrapped in an object under "items", "results", "responses" or
+// request order, or of any number if n is negative. The array may be wrapped in an object under "items", "results", "responses" or
 // "records".
 func parseMultiStatus(body []byte, n int) ([]itemResult, error) {
 	type item struct {
@@ -150,7 +177,7 @@ func parseMultiStatus(body []byte, n int) ([]itemResult, error) {
 			}
 		}
 	}
-	if len(list) != n {
+	if len(list) == 0 || n >= 0 && len(list) != n {
 		return nil, errItemCount
 	}
 	items := make([]itemResult, 0, max(n, 0))

@@ -154,16 +154,16 @@ func TestMultiStatus(t *testing.T) {
 		},
 		"two lists": {
 			207, PartialMultiStatus, `{"items":` + good + `,"results":` + good + `}`,
-			"retry 207, retry 207",
+			"hold 207, hold 207",
 		},
-		"too few":                {207, PartialMultiStatus, `[{"status":200}]`, "retry 207, retry 207"},
-		"none":                   {207, PartialMultiStatus, ``, "retry 207, retry 207"},
-		"no list":                {207, PartialMultiStatus, `{}`, "retry 207, retry 207"},
-		"bad status":             {207, PartialMultiStatus, `[{"status":200},{"status":1}]`, "retry 207, retry 207"},
-		"XML":                    {207, PartialMultiStatus, `<multistatus/>`, "retry 207, retry 207"},
+		"too few":                {207, PartialMultiStatus, `[{"status":200}]`, "hold 207, hold 207"},
+		"none":                   {207, PartialMultiStatus, ``, "hold 207, hold 207"},
+		"no list":                {207, PartialMultiStatus, `{}`, "hold 207, hold 207"},
+		"bad status":             {207, PartialMultiStatus, `[{"status":200},{"status":1}]`, "hold 207, hold 207"},
+		"XML":                    {207, PartialMultiStatus, `<multistatus/>`, "hold 207, hold 207"},
 		"another 2xx":            {200, PartialMultiStatus, mixed, "delivered, delivered"},
 		"not asked for, read":    {207, PartialNone, mixed, "delivered, reject 400 isolated"},
-		"not asked for, no list": {207, PartialNone, `<multistatus/>`, "delivered, delivered"},
+		"not asked for, no list": {207, PartialNone, `<multistatus/>`, "hold 207, hold 207"},
 		"not asked for, 200":     {200, PartialNone, mixed, "delivered, delivered"},
 	} {
 		for _, format := range []string{FormatNDJSON, FormatJSON} {

@@ -1,6 +1,7 @@
 package httpsink
 
 import (
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -47,6 +48,19 @@ func (s *settings) target(key string, r *record.Record) *url.URL {
 	}
 	u.User = nil
 	return u
+}
+
+// checkPlace returns why the host or the segment of r cannot be in the URL, or nil. At a hub, an edge chooses both.
+func (s *settings) checkPlace(r *record.Record) error {
+	if !s.hasPlaceholders {
+		return nil
+	}
+	for placeholder, value := range map[string]string{"{host}": s.fields.HostOf(r), "{segment}": r.Segment} {
+		if strings.Contains(s.URL, placeholder) && dotElement.MatchString(value) {
+			return fmt.Errorf("%s.url: %s has a . or .. element, which would name another path", section, placeholder)
+		}
+	}
+	return nil
 }
 
 // mixesHosts reports whether the URL names the host and the records have several, as they can at a hub.

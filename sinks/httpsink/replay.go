@@ -80,12 +80,22 @@ func (s *settings) shownPath(sent *url.URL) string {
 // sendAndRead sends c. If its path shows that a success may report failures, it reads them.
 func (w *worker) sendAndRead(c httpclient.Call) sinks.Outcome {
 	classify := w.bodyClassifier(&c)
+	if classify == nil {
+		c.NeedBody = isMultiStatus
+	}
 	o, respBody := w.http.Send(c)
-	if classify != nil && o.Verdict == sinks.Delivered {
+	switch {
+	case o.Verdict != sinks.Delivered:
+		return o
+	case classify != nil:
 		return classify(o, respBody)
+	case isMultiStatus(o.Status):
+		return w.multiStatusOutcome(o, respBody)
 	}
 	return o
 }
+
+func isMultiStatus(status int) bool { return status == http.StatusMultiStatus }
 
 // bodyClassifier returns a function that derives the outcome from the body of a successful
 // response, and sets up c to read that body. It returns nil if the status is enough.
@@ -144,15 +154,22 @@ func (s *settings) replayURL(target string) *url.URL {
 	return &to
 }
 
-// bulkOutcome derives a stored bulk request's outcome from its items, since a 200 does not mean
-// that they succeeded. If any item is retryable, the whole request is retried. If some are refused
-// and others accepted, the request is dead-lettered so that the accepted items are not resent
-// forever.
+// bulkOutcome derives a stored bulk request's outcome from its items, since a 200 does not mean that they succeeded.
 func (a *attempt) bulkOutcome(o sinks.Outcome, respBody []byte) sinks.Outcome {
 	items, err := parseBulk(respBody, -1)
-	if err != nil {
-		return o // not Elasticsearch, so the status decides
+	switch {
+	case err == nil:
+		return a.worstOutcome(o, items)
+	case isMultiStatus(o.Status):
+		return a.multiStatusOutcome(o, respBody)
 	}
+	return o // not Elasticsearch, so the status decides
+}
+
+// worstOutcome returns the outcome of one record with several items, or o if they all succeeded. If any item is
+// retryable, the whole request is retried. If some are refused and others accepted, the request is dead-lettered so that
+// the accepted items are not resent forever.
+func (a *attempt) worstOutcome(o sinks.Outcome, items []itemResult) sinks.Outcome {
 	first := map[sinks.Verdict]sinks.Outcome{}
 	failed := 0
 	for _, item := range items {

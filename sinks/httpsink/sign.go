@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/internal/headerfields"
@@ -99,6 +100,7 @@ func (a *attempt) sign(c *httpclient.Call, id string, body []byte) {
 // signStored is sign for a stored request. The signature of its sender is replaced.
 func (a *attempt) signStored(c *httpclient.Call, r *record.Record) error {
 	if a.signer == nil {
+		a.renew(c, r)
 		return nil
 	}
 	for _, name := range a.sink.cfg.signingHeaders() {
@@ -118,4 +120,39 @@ func (a *attempt) signStored(c *httpclient.Call, r *record.Record) error {
 		a.sign(c, id, body)
 	}
 	return nil
+}
+
+// openRenewers reads the secrets of Options.Verifiers. A source reports those that are invalid.
+func (s *settings) openRenewers() map[string]*signing.Source {
+	renewers := map[string]*signing.Source{}
+	for _, v := range s.Verifiers {
+		if secrets, err := signing.Follow(v.Secrets, v.Scheme); err == nil {
+			renewers[v.Source] = secrets
+		}
+	}
+	return renewers
+}
+
+// renew has c signed anew with the secret of its source, because the sender's signature may have expired. It leaves c
+// alone unless this weir has verified the request.
+func (a *attempt) renew(c *httpclient.Call, r *record.Record) {
+	if r.Origin == nil || a.sink.renewers[r.Origin.Source] == nil {
+		return
+	}
+	current, _ := a.sink.renewers[r.Origin.Source].Signer() // The last good secrets stay valid.
+	stored := http.Header(r.Request.Header)
+	claim, failure := current.Scheme().Claim(stored)
+	body, err := storedhttp.ReadBody(r.Payload, stored.Get("Content-Encoding"), record.MaxBytes, a.reserve)
+	if failure != nil || err != nil {
+		return
+	}
+	// The source may have had no secret when it stored the request, so its name proves nothing.
+	signer := current.OfRequest(claim, body, r.Appended)
+	isOwn := r.Origin.Peer == "" && len(r.Origin.Via) <= uplink.HopBytes
+	if signer == nil && isOwn && stored[storedhttp.VerifiedID] != nil { // The secret has been replaced since.
+		signer = current
+	}
+	if signer != nil {
+		c.Sign = func(header http.Header) { signer.Renew(header, claim.ID, time.Now(), body) }
+	}
 }

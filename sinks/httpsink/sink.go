@@ -13,12 +13,15 @@ package httpsink
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/positions"
@@ -40,7 +43,11 @@ type Sink struct {
 	client  *httpclient.Client
 	buffers *buffers
 	signing *signing.Source // nil if requests are not signed
-	slots   chan struct{}   // limits the per-record requests of calls that are not serial
+	// renewers are the sources' secrets, by the name of each source. See Options.Verifiers.
+	renewers map[string]*signing.Source
+	// unproven is the hold that follows an unreadable 207 until Reload, or nil.
+	unproven atomic.Pointer[sinks.Outcome]
+	slots    chan struct{} // limits the per-record requests of calls that are not serial
 }
 
 var _ sinks.Sink = (*Sink)(nil)
@@ -59,11 +66,13 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{
-		cfg:     cfg,
-		client:  client,
-		buffers: b,
-		signing: secrets,
-		slots:   make(chan struct{}, cfg.Concurrency),
+		streak:   renew.Streak{ChangesAddress: true},
+		cfg:      cfg,
+		client:   client,
+		buffers:  b,
+		signing:  secrets,
+		renewers: cfg.openRenewers(),
+		slots:    make(chan struct{}, cfg.Concurrency),
 	}
 	return s, nil
 }
@@ -75,9 +84,10 @@ func (s *Sink) Close() error {
 	return s.buffers.close()
 }
 
-// Reload drops the OAuth token, and rereads the signing secrets at once. If they are invalid, it returns the error,
-// and the sink keeps the previous ones.
+// Reload drops the OAuth token, ends the hold after an unreadable 207, and rereads the signing secrets at once. If they
+// are invalid, it returns the error, and the sink keeps the previous ones.
 func (s *Sink) Reload() error {
+	s.unproven.Store(nil)
 	s.client.DropToken()
 	if s.signing == nil {
 		return nil
@@ -88,6 +98,9 @@ func (s *Sink) Reload() error {
 
 // Deliver makes one attempt for each record of b. See sinks.Sink.
 func (s *Sink) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
+	if hold := s.unproven.Load(); hold != nil {
+		return sinks.Same(len(b.Records), *hold)
+	}
 	s.streak.Begin(s.client.Renew)
 	return s.streak.End(s.deliver(ctx, b))
 }
@@ -147,11 +160,14 @@ func (w *worker) sendRecord(r *record.Record) sinks.Outcome {
 		}
 	}
 	cfg := w.sink.cfg
-	if err := cfg.unfit(r.Payload); err != nil {
+	if err := cmp.Or(cfg.unfit(r.Payload), cfg.checkPlace(r)); err != nil {
 		return outcome.Rejected(err.Error())
 	}
 	header := w.Header()
 	key := setRecordHeaders(header, r)
+	if cfg.detectsJSON && isJSONContainer(r.Payload) {
+		header["Content-Type"] = []string{"application/json"}
+	}
 	c := newCall(cfg.Method, cfg.target(key, r), header, nil)
 	body := r.Payload
 	if cfg.readsFields() {
@@ -171,6 +187,12 @@ func (w *worker) sendRecord(r *record.Record) sinks.Outcome {
 	return w.sendAndRead(c)
 }
 
+// isJSONContainer reports whether payload is a JSON object or array. A number or a word may be plain text by intent.
+func isJSONContainer(payload []byte) bool {
+	text := bytes.TrimLeft(payload, " \t\r\n")
+	return len(text) > 0 && (text[0] == '{' || text[0] == '[') && json.Valid(text)
+}
+
 // setRecordHeaders sets the headers that identify r and returns its idempotency key.
 func setRecordHeaders(header http.Header, r *record.Record) (key string) {
 	values := []string{r.ID.String(), r.Segment, strconv.FormatUint(r.Index, 10), render.AppendedAt(r)}
@@ -186,7 +208,7 @@ func (a *attempt) sendBatch(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	out := make([]sinks.Outcome, len(b.Records))
 	cfg, pool := a.sink.cfg, a.sink.buffers
 	for i := range b.Records {
-		if err := cfg.unfit(b.Records[i].Payload); err != nil {
+		if err := cmp.Or(cfg.unfit(b.Records[i].Payload), cfg.checkPlace(&b.Records[i])); err != nil {
 			out[i] = outcome.Rejected(err.Error())
 		}
 	}

@@ -196,8 +196,13 @@ func (a *attempt) appendRecord(b *bytes.Buffer, r *field.Record) error {
 		}
 		return err
 	}
+	start := b.Len()
 	if err := a.sink.cfg.execute(&recordWriter{body: b, reserve: a.reserve}, r, a.reserve); err != nil {
 		return errors.New("sink.http.record: " + templateReason(err))
+	}
+	isBlank := len(bytes.TrimSpace(b.Bytes()[start:])) == 0
+	if isBlank && len(bytes.TrimSpace(r.Payload)) > 0 && !a.sample {
+		return errors.New("sink.http.record renders nothing for this record")
 	}
 	return nil
 }

@@ -31,7 +31,8 @@ import (
 )
 
 type grpcTransport struct {
-	open func() (*grpc.ClientConn, error)
+	open  func() (*grpc.ClientConn, error)
+	conns *setup.Conns
 
 	mu   sync.Mutex
 	conn *grpc.ClientConn
@@ -62,7 +63,7 @@ func newGRPC(u *url.URL, certs certificates, conns *setup.Conns, compress bool) 
 	}
 	open := func() (*grpc.ClientConn, error) { return grpc.NewClient(target, options...) }
 	conn, err := open()
-	return &grpcTransport{open: open, conn: conn}, err
+	return &grpcTransport{open: open, conns: conns, conn: conn}, err
 }
 
 func (t *grpcTransport) close() { _ = t.current().Close() } // fails only if it is closed
@@ -74,6 +75,7 @@ func (t *grpcTransport) current() *grpc.ClientConn {
 }
 
 func (t *grpcTransport) renew() {
+	t.conns.ChangeAddress()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err := t.conn.Close(); err != nil {

@@ -42,7 +42,7 @@ var errTimeout = errors.New("the receiver did not answer within sink.otlp.timeou
 type transport interface {
 	// send makes one attempt. The reason of its outcome is not yet cleaned.
 	send(ctx context.Context, w *httpclient.Worker, r *request) sinks.Outcome
-	// renew has later requests use new connections. None is in flight.
+	// renew has later requests use new connections, to the next address. None is in flight.
 	renew()
 	close()
 }
@@ -70,6 +70,7 @@ func New(o Options) (*Sink, error) {
 		return nil, err
 	}
 	s := &Sink{set: o, client: client, fields: field.NewReader(o.TimeField, o.TimeZone)}
+	s.streak.ChangesAddress = true
 	compress := o.Compression == "gzip"
 	if o.Protocol == ProtocolHTTP {
 		s.transport = newHTTP(u, client, compress)

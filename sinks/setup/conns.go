@@ -16,9 +16,10 @@ var ErrClosed = errors.New("the sink is closed")
 // Conns dials and tracks a client's connections, so that Close can interrupt any operation on them.
 // It is safe for concurrent use.
 type Conns struct {
-	dialer net.Dialer
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
+	dialer    net.Dialer
+	addresses addresses
+	ctx       context.Context // canceled by Close
+	cancel    context.CancelFunc
 
 	mu     sync.Mutex
 	open   map[*conn]struct{} // guarded by mu
@@ -37,7 +38,7 @@ func (c *Conns) Dial(ctx context.Context, network, address string) (net.Conn, er
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
-	plain, err := c.dialer.DialContext(ctx, network, address)
+	plain, err := c.addresses.dial(ctx, &c.dialer, network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -53,6 +54,9 @@ func (c *Conns) Dial(ctx context.Context, network, address string) (net.Conn, er
 	}
 	return one, nil
 }
+
+// ChangeAddress has each later Dial prefer another address of its host than the one that was dialed last.
+func (c *Conns) ChangeAddress() { c.addresses.demoteLast() }
 
 // Close closes every connection, cancels pending dials and refuses new ones. It may be called more
 // than once.

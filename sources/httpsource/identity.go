@@ -40,7 +40,8 @@ const (
 
 // identifies reports whether a request is a different one without that header, or with another value in it.
 func (s *Source) identifies(r *http.Request, header string) bool {
-	if !s.mayIdentify(header) {
+	isOnlyAMark := header == storedhttp.VerifiedID && r.Header.Get(header) == ""
+	if isOnlyAMark || !s.mayIdentify(header) {
 		return false
 	}
 	return s.alwaysIdentifies(header) || !describesRetry(header, r.Header[header])

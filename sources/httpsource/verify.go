@@ -101,9 +101,7 @@ func (s *Source) serveWebhook(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if claim.ID != "" {
-		r.Header[storedhttp.VerifiedID] = []string{claim.ID}
-	}
+	r.Header[storedhttp.VerifiedID] = []string{claim.ID}
 	checked, err := s.checkBody(r, log, body, &memory)
 	if err != nil {
 		return err

@@ -30,6 +30,7 @@ const (
 )
 
 // VerifiedID is the header in which the HTTP source stores the event id of a request whose signature it has verified.
+// It is empty if no header has the id.
 // It is never taken from a sender, or replayed. It does not begin with Weir-, which no release would decode.
 const VerifiedID = "X-Weir-Verified-Id"
 

@@ -98,8 +98,9 @@ func (s *Client) acquirePool(now time.Time) (*connPool, *credentials, error) {
 	return p, s.creds, err
 }
 
-// Renew has later calls use new connections.
+// Renew has later calls use new connections, to the endpoint's next address if it has several.
 func (s *Client) Renew() {
+	s.Conns.ChangeAddress()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pool != nil {

@@ -21,6 +21,10 @@ const (
 
 // Streak counts the calls of a sink that fail in a row. It is safe for concurrent use.
 type Streak struct {
+	// ChangesAddress says that a renewal also moves on to the server's next address. So it helps too if no connection
+	// comes about. And a timeout counts twice, because each takes long.
+	ChangesAddress bool
+
 	mu       sync.Mutex
 	running  int
 	failures int
@@ -50,19 +54,23 @@ func (s *Streak) begin(renew func(), alone bool) {
 
 // End notes the outcomes of a call, and returns them.
 func (s *Streak) End(out []sinks.Outcome) []sinks.Outcome {
-	delivered, failed := false, false
+	delivered, failed, timedOut := false, false, false
 	for i := range out {
 		o := &out[i]
 		delivered = delivered || o.Verdict == sinks.Delivered
 		unreachable := o.Unsent && o.Verdict == sinks.Retry // so there is no connection to renew
-		failed = failed || !o.Isolated && !unreachable
+		failed = failed || !o.Isolated && (!unreachable || s.ChangesAddress)
+		timedOut = timedOut || o.TimedOut
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running--
-	if delivered {
+	switch {
+	case delivered:
 		s.failures = 0
-	} else if failed {
+	case timedOut && s.ChangesAddress:
+		s.failures += 2
+	case failed:
 		s.failures++
 	}
 	return out

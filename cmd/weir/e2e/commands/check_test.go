@@ -204,6 +204,10 @@ func startCases() []startCase {
 			config: httpOnPort + httpSink + "signing_scheme = 'github'\nsigning_secret_env = 'SECRET'",
 		},
 		{
+			name: "http: joined JSON", verdict: refusedAnywhere, mention: "no separator",
+			config: httpSink + "format = 'template'\nrecord = '{{.Payload}}'",
+		},
+		{
 			name: "postgres: CA without TLS", verdict: refusedAnywhere, mention: "plain text",
 			config: "sink.type = 'postgres'\n[sink.postgres]\nurl = 'postgres://SERVER?sslmode=prefer'\nca_file = 'cert.pem'",
 		},

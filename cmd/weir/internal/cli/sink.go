@@ -11,7 +11,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -81,10 +80,6 @@ func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink
 	if err != nil {
 		return err
 	}
-	hint := ""
-	if to.LacksContentType() {
-		sink = contenttype.Watch(sink, func() { hint = contenttype.Unset })
-	}
 	numbers := config.FirstNumbers()
 	sink = numbers.Opening(0).OnHost(cfg.Hostname).Wrap(sink) // as the daemon does for a pushed record
 	// Make up a unique position, so the endpoint does not drop the record as a duplicate.
@@ -118,8 +113,9 @@ func trySink(ctx context.Context, s streams, cfg *config.Config, to *config.Sink
 	if o.RetryAfter > 0 {
 		fmt.Fprintf(s.out, "wait      %v, requested by the endpoint\n", o.RetryAfter)
 	}
-	if hint == "" && o.Status == http.StatusUnsupportedMediaType {
-		hint = contenttype.Unsupported
+	hint := ""
+	if o.Status == http.StatusUnsupportedMediaType {
+		hint = config.UnsupportedTypeAdvice
 	}
 	if to.ForwardsRequests() && (o.Status == http.StatusNotFound || o.Status == http.StatusMethodNotAllowed) {
 		hint = noPathHint

@@ -53,8 +53,8 @@ func (s sinkJudge) concurrencyHint() string {
 	case !r.AtLimit, s.timeoutHint() != "":
 		return ""
 	case r.Limit < r.Maximum:
-		return fmt.Sprintf(". Adaptive concurrency allows %s, to keep the latency low. If the endpoint has idle workers "+
-			"and no other senders, raise %s%s", inFlight, s.FloorSetting, s.floorThatKeepsUp())
+		return fmt.Sprintf(". Adaptive concurrency allows %s, to keep the latency low. If the endpoint scales by its "+
+			"requests in flight, or has idle workers and no other senders, raise %s%s", inFlight, s.FloorSetting, s.floorThatKeepsUp())
 	case s.MaximumSetting != "":
 		return fmt.Sprintf(". The maximum is %s. If the endpoint can take more, raise %s", inFlight, s.MaximumSetting)
 	}

@@ -388,6 +388,7 @@ func (c *Config) Check(l *setting.Loader) {
 	c.checkRoutes(l, sources)
 	c.checkDefaultSink(l)
 	c.noteSharing()
+	c.lendSecrets()
 	c.checkHandoff(l)
 	c.checkOutboxSinks(l)
 }

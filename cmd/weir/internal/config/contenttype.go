@@ -6,14 +6,9 @@ import (
 	"github.com/weir-agent/weir/sinks/httpsink"
 )
 
-// LacksContentType reports whether s sends records as application/octet-stream because no type is set.
-func (s *Sink) LacksContentType() bool {
-	o, ok := s.byType[s.Type].Options.(*httpsink.Options)
-	if !ok || o.ContentType != "" || o.Record != "" || o.Preset != httpsink.PresetNone {
-		return false
-	}
-	return o.Format == httpsink.FormatRaw || o.Format == httpsink.FormatRequest
-}
+// UnsupportedTypeAdvice is the advice for the status 415.
+const UnsupportedTypeAdvice = "the endpoint does not accept the Content-Type or the compression of the request. " +
+	`For JSON, set content_type = "application/json" under [sink.http]`
 
 // DeclaresJSON reports whether s is an HTTP sink whose content_type is set to JSON.
 func (s *Sink) DeclaresJSON() bool {

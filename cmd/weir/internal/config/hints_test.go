@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestATemplateThatJoinsJSONRecordsGetsAHint(t *testing.T) {
+func TestATemplateThatJoinsJSONRecordsIsRefused(t *testing.T) {
 	const (
 		sink     = "[sink]\ntype = 'http'\n[sink.http]\nurl = 'http://127.0.0.1:1/'\n"
 		template = "format = 'template'\n"
@@ -28,13 +28,9 @@ func TestATemplateThatJoinsJSONRecordsGetsAHint(t *testing.T) {
 		template + `record = '{{.Payload}}{{"\n"}}'`:        false,
 		template + `record = "{\"a\":{}}\n{{.Payload}}\n"`:  false,
 	} {
-		cfg := mustLoadText(t, sink+settings)
-		var out strings.Builder
-		if err := cfg.PrintSample(&out); err != nil {
-			t.Fatal(err)
-		}
-		if strings.Contains(out.String(), "no separator") != joins || len(cfg.Warnings) > 0 {
-			t.Errorf("%s\nprints %s, and fails a strict check with %q", settings, &out, cfg.Warnings)
+		_, err := loadText(t, sink+settings)
+		if (err != nil) != joins || joins && !strings.Contains(err.Error(), "no separator") {
+			t.Errorf("%s\n%v", settings, err)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"os"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
+	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
 	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/setting/secret"
 	"github.com/weir-agent/weir/sinks/httpsink"
@@ -35,6 +36,11 @@ func (s *Sink) signer() (secrets signingSecrets, ok bool) {
 	secrets.from = secret.Text{File: o.SigningSecretFile, Env: o.SigningSecretEnv}
 	secrets.scheme = signing.Choose(o.SigningScheme, o.SigningHeader)
 	return secrets, secrets.from.Set()
+}
+
+// usesPipe reports whether the secrets can be read only once.
+func (s signingSecrets) usesPipe() bool {
+	return secretwatch.Secret{Files: []string{s.from.File}}.UsesPipe()
 }
 
 // isAtHand reports whether the secrets are in a variable, or in a regular file that this user can read. A check may run

@@ -368,6 +368,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		c.Sink.checkLimit(l, c.WAB.MaxBytes)
 		c.checkDrain(l, &c.Sink)
 		c.checkSigning(l, &c.Sink)
+		c.checkTemplate(l, &c.Sink)
 		return
 	}
 	for _, t := range sinkTypes {
@@ -397,6 +398,7 @@ func (c *Config) checkSinks(l *setting.Loader) {
 		s.checkLimit(part, c.WAB.MaxBytes)
 		c.checkDrain(part, s)
 		c.checkSigning(part, s)
+		c.checkTemplate(part, s)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/format/signing"
+	"github.com/weir-agent/weir/sinks/httpsink"
 )
 
 // webhookSources returns the sources that verify signatures, and whose records s gets.
@@ -32,9 +33,6 @@ func (c *Config) webhookHints(s *Sink) (all []string) {
 	if c.isSerialByDefault(s) {
 		all = c.serialWarnings(s, "set sink.http.concurrency, such as 32")
 	}
-	if _, signs := s.signer(); !signs {
-		all = append(all, c.expiryWarnings(s)...)
-	}
 	return all
 }
 
@@ -43,10 +41,7 @@ func (c *Config) webhookSurprises(s *Sink) (all []string) {
 	if key := c.serialSetting(s); key != "" && !c.isSerialByDefault(s) {
 		all = c.serialWarnings(s, "change "+key+", unless you need the order")
 	}
-	if _, signs := s.signer(); signs {
-		all = append(all, c.expiryWarnings(s)...)
-	}
-	return all
+	return append(all, c.expiryWarnings(s)...)
 }
 
 // serialSetting returns the setting that makes a sink send one record at a time, or "".
@@ -70,6 +65,21 @@ func (c *Config) serialWarnings(s *Sink, remedy string) []string {
 		"%s (docs/guides/receive-webhooks.md)", sources[0].Name, remedy)}
 }
 
+// lendSecrets lets each HTTP sink without a secret renew the signatures that expire, with the secrets of their sources.
+func (c *Config) lendSecrets() {
+	for _, s := range c.AllSinks() {
+		o, isHTTP := s.byType[s.Type].Options.(*httpsink.Options)
+		if _, signs := s.signer(); !isHTTP || signs || !s.keepsRequests() {
+			continue
+		}
+		for _, in := range c.webhookSources(s) {
+			if provider, _ := in.verifier(); provider.scheme.Lifetime() > 0 && !provider.usesPipe() {
+				o.Verifiers = append(o.Verifiers, signing.Verifier{Source: in.Name, Secrets: provider.from, Scheme: provider.scheme})
+			}
+		}
+	}
+}
+
 // expiryWarnings returns a warning for each source whose signatures s forwards, and does not renew.
 func (c *Config) expiryWarnings(s *Sink) (all []string) {
 	if s.Type != "http" || !s.keepsRequests() {
@@ -79,7 +89,7 @@ func (c *Config) expiryWarnings(s *Sink) (all []string) {
 	for _, in := range c.webhookSources(s) {
 		provider, _ := in.verifier()
 		lifetime := provider.scheme.Lifetime()
-		isRenewed := signs && own.scheme == provider.scheme
+		isRenewed := signs && own.scheme == provider.scheme || !signs && !provider.usesPipe()
 		if lifetime == 0 || isRenewed || !in.storesRequests() {
 			continue
 		}

@@ -58,12 +58,12 @@ func TestASinkThatIsUnlikeTheProviderGetsAWarning(t *testing.T) {
 		{github, parallel, ""},
 		{"signing_header = 'X-Signature'", parallel, ""},
 		{stripe + "format = 'record'", "", ""},
-		{stripe, parallel, `set sink.http.signing_scheme = "stripe"`},
+		{stripe, parallel, ""},
 		{stripe, parallel + signs, `set sink.http.signing_scheme = "stripe"`},
 		{stripe, parallel + signs + stripe, ""},
-		{"signing_scheme = 'paddle'", parallel, "expire after 5s"},
-		{"signing_scheme = 'slack'", parallel, "expire after 5m"},
-		{"", parallel, `signing_scheme = "standard"`},
+		{"signing_scheme = 'paddle'", parallel + signs, "expire after 5s"},
+		{"signing_scheme = 'slack'", parallel + signs, "expire after 5m"},
+		{"", parallel, ""},
 		{"", parallel + signs, ""},
 	} {
 		wantWarning(t, verifyingSource+c.source+sink+c.sink, c.want)

@@ -15,7 +15,6 @@ type delivery struct {
 	waiting   waitingTrend
 	arrivals  arrivals
 	overLimit chan struct{} // capacity 1; signaled when the backlog is over its limit
-	sentJSON  atomic.Bool   // without a configured Content-Type
 
 	queueFailure atomic.Pointer[queueFailure] // the last one, or nil
 

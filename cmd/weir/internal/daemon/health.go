@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
-	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -92,7 +92,7 @@ func describeState(s drain.ShardStats, keyed bool) string {
 			". The backlog is kept; check the endpoint if this persists"
 	case drain.Held:
 		if s.LastStatus == http.StatusUnsupportedMediaType {
-			return contenttype.Unsupported + ", then run: weir reload" + next
+			return config.UnsupportedTypeAdvice + ", then run: weir reload" + next
 		}
 		if s.LastStatus == kafkaUnsupportedFormat || s.LastStatus == kafkaUnsupportedCodec {
 			return "the broker may not accept the codec" + next + ". Set the sink's compression to \"none\", " +

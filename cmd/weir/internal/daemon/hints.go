@@ -6,21 +6,8 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
-	"github.com/weir-agent/weir/cmd/weir/internal/contenttype"
 	"github.com/weir-agent/weir/internal/base/units"
-	"github.com/weir-agent/weir/sinks"
 )
-
-// watchContentType has the first JSON record logged and noted for hints, if s sets no Content-Type.
-func (v *delivery) watchContentType(s *config.Sink, sink sinks.Sink) sinks.Sink {
-	if !s.LacksContentType() {
-		return sink
-	}
-	return contenttype.Watch(sink, func() {
-		v.sentJSON.Store(true)
-		v.Log.Warn("sink.http.content_type is not set", "hint", contenttype.Unset)
-	})
-}
 
 // logHints logs what the configuration alone shows about each source and sink.
 func (set *sinkSet) logHints(cfg *config.Config) {
@@ -41,9 +28,6 @@ func (set *sinkSet) logHints(cfg *config.Config) {
 
 // hints returns admin.SinkState.Hints.
 func (rp *reporter) hints(s *config.Sink, v *delivery) (all []string) {
-	if s.LacksContentType() && v.sentJSON.Load() {
-		all = append(all, contenttype.Unset+", then run: weir reload")
-	}
 	cfg := rp.settings.config()
 	all = append(all, cfg.Hints(s)...)
 	if ofDestination := v.abilities().Hints; ofDestination != nil {

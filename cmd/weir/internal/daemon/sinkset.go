@@ -118,7 +118,7 @@ func (set *sinkSet) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 	if able.Backlog != nil {
 		able.Backlog(0) // an edge connects at its first report; the next status has the figure
 	}
-	wrapped := set.storage.records.Wrap(v.watchContentType(s, sink))
+	wrapped := set.storage.records.Wrap(sink)
 	return keepReloader(wrapped, sink), nil
 }
 

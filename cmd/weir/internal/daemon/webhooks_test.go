@@ -101,14 +101,3 @@ func TestAReloadRotatesTheSigningSecretsOrRefusesThem(t *testing.T) {
 	}
 }
 
-func TestJoinedRecordsAreAHintInTheLogAndTheStatus(t *testing.T) {
-	rig := startWebhooks(t, "url = 'ENDPOINT'\nformat = 'template'\nrecord = '{\"data\":{{.Payload}}}'")
-	st := rig.Status(true)
-	const want = "no separator"
-	if !strings.Contains(rig.startLog, want) || !strings.Contains(fmt.Sprint(st.Sinks[0].Hints), want) {
-		t.Errorf("the log has %s, and the status %q", rig.startLog, st.Sinks[0].Hints)
-	}
-	if strings.Contains(fmt.Sprint(st.Warnings), want) {
-		t.Errorf("status --check=warn would fail: %q", st.Warnings)
-	}
-}
