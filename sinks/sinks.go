@@ -48,6 +48,9 @@ type Abilities struct {
 	TakesRequests bool
 	// Forwards says that the destination is another weir, or on the way to one. A request then stays encoded.
 	Forwards bool
+	// HoldsAreCurable says that a record with the verdict Hold is never at fault, even while others are delivered. It
+	// then stays parked, and does not become a dead letter.
+	HoldsAreCurable bool
 	// InfersTypes says that the destination takes a field's type from its first value. OTLP items then have a decimal
 	// point in every double and metric value. Their ids stay the same.
 	InfersTypes bool
@@ -155,6 +158,7 @@ type Monitor interface {
 	AwaitRequest(ctx context.Context) error
 	AllowRetry() bool
 	IsOrdered() bool
+	RequestedOrder() (key string, neverOvertake bool)
 }
 
 // Progress reports that bytes were sent or an answer arrived, which puts off the caller's timeout.
@@ -197,6 +201,14 @@ func (b Batch) AllowRetry() bool { return b.Monitor == nil || b.Monitor.AllowRet
 // IsOrdered reports whether the records must stay in order with those of other calls. A sink with several
 // destinations then keeps to one.
 func (b Batch) IsOrdered() bool { return b.Monitor != nil && b.Monitor.IsOrdered() }
+
+// RequestedOrder returns the caller's settings order_key and never_overtake, for a destination that must keep them too.
+func (b Batch) RequestedOrder() (key string, neverOvertake bool) {
+	if b.Monitor == nil {
+		return "", false
+	}
+	return b.Monitor.RequestedOrder()
+}
 
 // Verdict classifies the result of sending one record.
 type Verdict uint8

@@ -88,7 +88,9 @@ func (s *Sink) open() (*producer, error) {
 		kgo.MaxBufferedBytes(maxBufferedBytes),
 		kgo.ProducerBatchCompression(codec(s.opts.Compression)),
 	}
-	if s.opts.Partition != PartitionSticky {
+	if s.opts.Partition == PartitionSticky {
+		opts = append(opts, kgo.RecordPartitioner(newByKey()))
+	} else {
 		opts = append(opts, kgo.RecordPartitioner(kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record,
 			int) int {
 			return func(r *kgo.Record, n int) int { return int(r.Partition) % n }

@@ -4,6 +4,8 @@ package kafkasink
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,6 +50,41 @@ func TestFieldsChooseTopicKeyAndTime(t *testing.T) {
 	}
 	if len(places) != 50 || len(partitions) != 6 {
 		t.Errorf("50 keys are in %d places of %d partitions", len(places), len(partitions))
+	}
+}
+
+type ordered struct{ sinks.Batch }
+
+func (ordered) IsOrdered() bool { return true }
+
+func TestAKeyIsWholeOrAbsent(t *testing.T) {
+	cluster := kfake.MustCluster(kfake.NumBrokers(1), kfake.SeedTopics(6, "t"))
+	t.Cleanup(cluster.Close)
+	address := cluster.ListenAddrs()[0]
+	s := sinktest.Open(t, New, Options{Brokers: address, Topic: "t", Key: "{.k}"})
+	long := strings.Repeat("k", 600)
+	keys := map[string]string{`{"k":"` + long + `"}`: long, `{"k":{"a":1}}`: `{"a":1}`, `{"k":null}`: "", `{"k":""}`: ""}
+	for i := range 20 { // Each is larger than what sticks to one partition.
+		keys[fmt.Sprintf(`{"n":%d,"text":%q}`, i, strings.Repeat("x", 70<<10))] = ""
+	}
+	b := sinktest.BatchOf(slices.Collect(maps.Keys(keys))...)
+	b.Monitor = ordered{}
+	sinktest.DeliverAll(t, s, b)
+	keylessIn := map[int32]bool{}
+	for _, r := range kafkatest.At(t, address).Records("t") {
+		if want := keys[string(r.Value)]; string(r.Key) != want || want == "" && r.Key != nil {
+			t.Errorf("%.40s has the key %.40q", r.Value, r.Key)
+		}
+		if r.Key == nil {
+			keylessIn[r.Partition] = true
+		}
+	}
+	if len(keylessIn) != 1 {
+		t.Errorf("the records without a key are in the partitions %v", keylessIn)
+	}
+	withFallback := sinktest.Open(t, New, Options{Brokers: address, Topic: "t", Key: "{.k|none}"})
+	if records, _ := withFallback.recordsOf(sinktest.BatchOf("{}")); string(records[0].Key) != "none" {
+		t.Errorf("the fallback gives the key %q", records[0].Key)
 	}
 }
 

@@ -315,7 +315,10 @@ func (s *Sink) recordsOf(b sinks.Batch) (all []*kgo.Record, faults []error) {
 			k.Partition = int32(r.ID[0])<<16 | int32(r.ID[1])<<8 | int32(r.ID[2])
 		}
 		if s.opts.Key != "" {
-			k.Key = []byte(r.Name(s.key, nil))
+			k.Key = r.Key(s.key)
+		}
+		if s.opts.Partition == PartitionSticky && s.opts.Key != "" && k.Key == nil && b.IsOrdered() {
+			k.Partition = keyless
 		}
 		err := s.headers.Fill(r, func(name, value string) {
 			k.Headers = append(k.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})

@@ -5,10 +5,12 @@ package natssink
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sinks/setup"
 )
 
@@ -23,11 +25,37 @@ type streamView struct {
 	config       jetstream.StreamConfig
 	interest     *interest // or nil
 	isListDenied bool
+
+	// copies has the subjects that other streams take. Looking them up is costly, so it waits for the first that needs it.
+	copies     *interest
+	findCopies sync.Once
 }
 
-// drops reports whether the stream is known to ack a message on that subject without keeping it.
-func (v *streamView) drops(subject string) bool {
-	return v.interest != nil && !v.interest.has(subject) && matchesAny(v.config.Subjects, subject)
+// drops reports whether the stream would ack a message on that subject, and nothing would keep it.
+func (c *connection) drops(ctx context.Context, v *streamView, subject string) bool {
+	if v.interest == nil || v.interest.has(subject) || !matchesAny(v.config.Subjects, subject) {
+		return false
+	}
+	v.findCopies.Do(func() {
+		ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+		defer cancel()
+		v.copies = &interest{literals: map[string]bool{}}
+		c.addCopies(ctx, v.copies, v.config.Name)
+	})
+	return !v.copies.has(subject)
+}
+
+// unselected returns the outcome of a record that one of the streams would drop, or the zero value. Its reason lacks the
+// subject, which may quote the record.
+func (c *connection) unselected(ctx context.Context, streams []*streamView, subject string) sinks.Outcome {
+	for _, v := range streams {
+		if c.drops(ctx, v, subject) {
+			reason := "the stream " + v.config.Name + " has interest retention, and no consumer selects the record's " +
+				"subject: add one, or set " + section + ".accept_loss"
+			return sinks.Outcome{Verdict: sinks.Hold, Reason: sinks.CleanReason(reason)}
+		}
+	}
+	return sinks.Outcome{}
 }
 
 // passedCheck has the streams of a subject, none of which needs a hold.
@@ -37,8 +65,8 @@ type passedCheck struct {
 }
 
 // checkStreams returns the streams of subject, or an error if one acks messages that it does not keep. If a stream
-// cannot be looked up, the publish decides. isFixed says that all records have this subject. Otherwise a consumer's
-// filter may be meant to drop some.
+// cannot be looked up, the publish decides. isFixed says that all records have this subject. Otherwise each record is
+// judged by its own; see unselected.
 func (c *connection) checkStreams(ctx context.Context, subject string, isFixed bool, o *Options) ([]*streamView, error) {
 	if o.AcceptLoss || c.mayLook.Err() != nil {
 		return nil, nil
@@ -69,7 +97,7 @@ func (c *connection) checkStreams(ctx context.Context, subject string, isFixed b
 		view := &streamView{config: stream.CachedInfo().Config, interest: c.interestOf(ctx, stream)}
 		view.isListDenied = c.mayList.Err() != nil
 		why := loses(stream.CachedInfo())
-		if why == "" && isFixed && view.drops(subject) && !c.isCopied(ctx, name, subject) {
+		if why == "" && isFixed && c.drops(ctx, view, subject) {
 			why = "drops every message, because it has interest retention and no consumer for " + subject + ": add one"
 		}
 		if why != "" {

@@ -17,18 +17,12 @@ type hints struct {
 	log atomic.Pointer[slog.Logger] // nil until Abilities.LogTo is called
 
 	mu       sync.Mutex
-	byStream map[string]streamHints
+	byStream map[string][]string
 }
 
-type streamHints struct {
-	texts []string
-	// dropped is a subject that no consumer selects, or "". It may quote a record, so no text has it.
-	dropped string
-}
-
-// observe updates the hints about a stream for a batch with those subjects, and logs each new hint.
-func (h *hints) observe(stream *streamView, subjects []string) {
-	added := h.update(stream, subjects)
+// observe updates the hints about a stream, and logs each new one.
+func (h *hints) observe(stream *streamView) {
+	added := h.update(stream)
 	if log := h.log.Load(); log != nil {
 		for _, text := range added {
 			log.Warn("a NATS stream may drop records that it has acked", "hint", text)
@@ -36,35 +30,25 @@ func (h *hints) observe(stream *streamView, subjects []string) {
 	}
 }
 
-func (h *hints) update(stream *streamView, subjects []string) (added []string) {
+func (h *hints) update(stream *streamView) (added []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	before := h.byStream[stream.config.Name]
-	var now streamHints
-	if before.dropped != "" && stream.drops(before.dropped) {
-		now.dropped = before.dropped
-	} else if i := slices.IndexFunc(subjects, stream.drops); i >= 0 {
-		now.dropped = subjects[i]
-	}
-	now.texts = describeDrops(stream, now.dropped != "")
+	before, now := h.byStream[stream.config.Name], describeDrops(stream)
 	if h.byStream == nil {
-		h.byStream = map[string]streamHints{}
+		h.byStream = map[string][]string{}
 	}
 	h.byStream[stream.config.Name] = now
-	for _, text := range now.texts {
-		if !slices.Contains(before.texts, text) {
+	for _, text := range now {
+		if !slices.Contains(before, text) {
 			added = append(added, text)
 		}
 	}
 	return added
 }
 
-func describeDrops(stream *streamView, hasDropped bool) (texts []string) {
+func describeDrops(stream *streamView) (texts []string) {
 	c := &stream.config
 	add := func(what string) { texts = append(texts, "The NATS stream "+c.Name+" "+what+", or set accept_loss") }
-	if hasDropped {
-		add("drops some records, because it has interest retention and no consumer for their subjects. Add one")
-	}
 	if c.Retention == jetstream.InterestPolicy && stream.isListDenied {
 		add("has interest retention, and weir cannot see which subjects it drops. Allow the NATS user to publish to " +
 			consumerList + ">")
@@ -81,7 +65,7 @@ func (h *hints) list() (texts []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, of := range h.byStream {
-		texts = append(texts, of.texts...)
+		texts = append(texts, of...)
 	}
 	slices.Sort(texts)
 	return texts

@@ -45,23 +45,26 @@ func (c *connection) interestOf(ctx context.Context, stream jetstream.Stream) *i
 	return found
 }
 
-// isCopied reports whether a stream of this account mirrors or sources a subject of the named one. The consumer that
+// addCopies adds the subjects that other streams of this account mirror or source from the named one. The consumer that
 // serves such a copy keeps the messages, but servers may not list it.
-func (c *connection) isCopied(ctx context.Context, name, subject string) bool {
-	copies := func(from *jetstream.StreamSource) bool {
-		return from != nil && from.Name == name && matches(cmp.Or(from.FilterSubject, ">"), subject)
-	}
-	found := false
-	for other := range c.js.StreamNames(ctx).Name() { // the lister must be read to its end
-		if found {
+func (c *connection) addCopies(ctx context.Context, to *interest, name string) {
+	for other := range c.js.StreamNames(ctx).Name() {
+		stream, err := c.js.Stream(ctx, other)
+		if err != nil {
 			continue
 		}
-		if stream, err := c.js.Stream(ctx, other); err == nil {
-			config := &stream.CachedInfo().Config
-			found = copies(config.Mirror) || slices.ContainsFunc(config.Sources, copies)
+		config := &stream.CachedInfo().Config
+		for _, from := range append(config.Sources, config.Mirror) {
+			if from == nil || from.Name != name {
+				continue
+			}
+			copied := jetstream.ConsumerConfig{FilterSubject: from.FilterSubject}
+			for _, transform := range from.SubjectTransforms {
+				copied.FilterSubjects = append(copied.FilterSubjects, cmp.Or(transform.Source, ">"))
+			}
+			to.add(&copied)
 		}
 	}
-	return found
 }
 
 func (in *interest) add(consumer *jetstream.ConsumerConfig) {

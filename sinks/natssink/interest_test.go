@@ -62,7 +62,7 @@ func TestADropIsHeldOrHinted(t *testing.T) {
 		replaceStream(t, js, c.stream, strings.Fields(c.filters)...)
 		sinktest.DeliverAll(t, sinktest.Open(t, New, Options{URL: server.URL(), Subject: "s.x.a", AcceptLoss: true}), batch)
 		kept := natstest.Info(t, js, "S").State.Msgs
-		for subject, mustHold := range map[string]bool{"s.x.a": kept == 0, "s.x.{.k}": false} {
+		for subject, mustHold := range map[string]bool{"s.x.a": kept == 0, "s.x.{.k}": kept == 0} {
 			s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: subject})
 			var log strings.Builder
 			s.Abilities().LogTo(slog.New(slog.NewTextHandler(&log, nil)))
@@ -70,12 +70,27 @@ func TestADropIsHeldOrHinted(t *testing.T) {
 			o := s.Deliver(t.Context(), batch)[0]
 			hints := s.Abilities().Hints()
 			mustHint := kept < 2 && !mustHold
-			isHeld := o.Verdict == sinks.Hold && o.Unsent
+			isHeld := o.Verdict == sinks.Hold
 			if isHeld != mustHold || (len(hints) > 0) != mustHint || strings.Count(log.String(), "\n") != len(hints) {
 				t.Errorf("%s, filters %q, %d of 2 kept: %+v, hints %q, log %q", subject, c.filters, kept, o, hints, &log)
 			}
 		}
 	}
+}
+
+func TestRecordsThatNoConsumerSelectsWaitWhileOthersAreDelivered(t *testing.T) {
+	server := natstest.Start(t, "")
+	js := natstest.Connect(t, server.URL())
+	replaceStream(t, js, jetstream.StreamConfig{Retention: jetstream.InterestPolicy}, "s.de")
+	batch := sinktest.BatchOf(`{"country":"fr"}`, `{"country":"de"}`)
+	o := Options{URL: server.URL(), Subject: "s.{.country}"}
+	s := sinktest.Open(t, New, o)
+	out := s.Deliver(t.Context(), batch)
+	if out[0].Verdict != sinks.Hold || out[1].Verdict != sinks.Delivered || !s.Abilities().HoldsAreCurable {
+		t.Errorf("%+v", out)
+	}
+	o.AcceptLoss = true
+	sinktest.DeliverAll(t, sinktest.Open(t, New, o), batch)
 }
 
 func TestAUserWhoMayNotListConsumersKeepsTheOtherChecks(t *testing.T) {
@@ -122,10 +137,12 @@ func TestASubjectThatAnotherStreamCopiesIsNotHeld(t *testing.T) {
 		if _, err := js.CreateStream(t.Context(), c.copy); err != nil {
 			t.Fatal(err)
 		}
-		s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: "s.x.a"})
-		o := s.Deliver(t.Context(), sinktest.BatchOf("a"))[0]
-		if isHeld := o.Verdict == sinks.Hold; isHeld != c.mustHold {
-			t.Errorf("%s: %+v", c.name, o)
+		for _, subject := range []string{"s.x.a", "s.x.{.k}"} {
+			s := sinktest.Open(t, New, Options{URL: server.URL(), Subject: subject})
+			o := s.Deliver(t.Context(), sinktest.BatchOf(`{"k":"a"}`))[0]
+			if isHeld := o.Verdict == sinks.Hold; isHeld != c.mustHold {
+				t.Errorf("%s, %s: %+v", c.name, subject, o)
+			}
 		}
 	}
 }

@@ -107,7 +107,7 @@ func (s *Sink) Close() error {
 // Abilities implements sinks.Able.
 func (s *Sink) Abilities() sinks.Abilities {
 	able := sinks.Abilities{
-		ReportsProgress: true, IgnoresBatchKey: true,
+		ReportsProgress: true, IgnoresBatchKey: true, HoldsAreCurable: true,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched,
 		Timeout: s.opts.AckTimeout, Hints: s.hints.list, LogTo: s.hints.log.Store,
 	}
@@ -166,19 +166,25 @@ func (s *Sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	defer context.AfterFunc(ctx, c.abort)()
 	subjects, filters := s.subjectsOf(b)
 	a.Share(c.dialer.conns.All, &s.pending, b)
+	var views []*streamView
 	for _, filter := range filters {
 		streams, err := c.checkStreams(ctx, filter, !s.subject.HasFields(), &s.opts)
 		if err != nil {
 			return sinks.Same(len(b.Records), a.Mark(outcomeOf(err)))
 		}
 		for _, stream := range streams {
-			s.hints.observe(stream, subjects)
+			s.hints.observe(stream)
 		}
+		views = append(views, streams...)
 	}
 	a.Sending()
 	futures := make([]jetstream.PubAckFuture, len(b.Records))
 	out := make([]sinks.Outcome, len(b.Records))
 	for i := range b.Records {
+		out[i] = c.unselected(ctx, views, subjects[i])
+		if out[i].Verdict != sinks.Invalid {
+			continue
+		}
 		m, err := s.message(subjects[i], s.fields.Open(&b.Records[i], b.Shard))
 		if err != nil {
 			out[i] = sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Reason: sinks.CleanReason(err.Error())}

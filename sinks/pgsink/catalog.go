@@ -53,7 +53,7 @@ type table struct {
 	signature   string // see columnsSignature
 	attributes  map[string]attribute
 	keys        []key
-	triggers    []string // see readTriggers; only with OrderedBatches
+	grouping    grouping // only with OrderedBatches
 }
 
 // attribute is a column of the table.

@@ -75,7 +75,8 @@ type Options struct {
 	TimeField string
 	TimeZone  string
 
-	OrderedBatches bool
+	OrderedBatches   bool
+	HarmlessTriggers string
 
 	// InURL is set by the daemon, if it has taken a secret out of the URL.
 	InURL secret.InURL
@@ -107,6 +108,8 @@ func (o *Options) Declare(s *setting.Section) {
 		"Column of type timestamptz for the time weir stored the record. Empty: none.")
 	sqlsink.DeclareFields(s, &o.Columns, &o.TimeField, &o.TimeZone)
 	sqlsink.DeclareOrderedBatches(s, &o.OrderedBatches)
+	s.Text("harmless_triggers", &o.HarmlessTriggers, "", "With ordered_batches: the AFTER INSERT triggers that may see "+
+		"later rows, separated by commas. Any other gives each ordered row its own statement.")
 	s.Bool("accept_loss", &o.AcceptLoss, "Deliver to an unlogged table, which a crash or failover empties.")
 	s.Int("connections", &o.Connections, 4, "Maximum open connections.").Between(1, 64)
 	s.Time("connect_timeout", &o.ConnectTimeout, 10*time.Second, "Timeout for connecting and logging in, per host.")

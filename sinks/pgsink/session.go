@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sinks/internal/inorder"
 	"github.com/weir-agent/weir/sinks/internal/sqlsink"
 	"github.com/weir-agent/weir/sinks/setup"
 )
@@ -62,7 +63,7 @@ func (c *session) check(ctx context.Context, o *Options) error {
 		return err
 	}
 	if o.OrderedBatches {
-		if t.triggers, err = readTriggers(ctx, c.Conn, name); err != nil {
+		if t.grouping, err = readGrouping(ctx, c.Conn, name, o.HarmlessTriggers); err != nil {
 			return err
 		}
 	}
@@ -73,10 +74,32 @@ func (c *session) check(ctx context.Context, o *Options) error {
 	return err
 }
 
+// insertInOrder is like insert, and lets no trigger see a row that is later than its own.
+func (c *session) insertInOrder(ctx context.Context, rows []sqlsink.Row, progress func()) error {
+	switch c.plan.grouping {
+	case shareStatement:
+		return c.insert(ctx, rows, len(rows), progress)
+	case shareTransaction:
+		return c.insert(ctx, rows, 1, progress)
+	}
+	for i := range rows {
+		err := c.insert(ctx, rows[i:i+1], 1, progress)
+		if err != nil || rows[i].Outcome.Verdict != sinks.Invalid {
+			for _, later := range rows[i+1:] {
+				*later.Outcome = inorder.Skipped()
+			}
+			return err
+		}
+		rows[i].Outcome.Verdict = sinks.Delivered
+		progress()
+	}
+	return nil
+}
+
 // insert returns nil once all rows are durable, except those that it gives an outcome.
-func (c *session) insert(ctx context.Context, rows []sqlsink.Row, progress func()) error {
+func (c *session) insert(ctx context.Context, rows []sqlsink.Row, perStatement int, progress func()) error {
 	p := c.plan
-	inserted, err := c.commitRows(ctx, rows)
+	inserted, err := c.commitRows(ctx, rows, perStatement)
 	e, refused := errors.AsType[*pgconn.PgError](err)
 	switch {
 	case refused && e.Code == uniqueViolation && p.dedup == byError:
@@ -96,7 +119,7 @@ func (c *session) insert(ctx context.Context, rows []sqlsink.Row, progress func(
 
 func (c *session) insertEach(ctx context.Context, rows []sqlsink.Row, progress func()) error {
 	for i := range rows {
-		_, err := c.commitRows(ctx, rows[i:i+1])
+		_, err := c.commitRows(ctx, rows[i:i+1], 1)
 		progress()
 		if err == nil || c.plan.isRepeat(err) {
 			continue
@@ -146,15 +169,15 @@ func (c *session) awaitStandbys(ctx context.Context) error {
 //
 // A statement trigger that upserts by key fails with a cardinality violation if it gets two rows of one key. The rows
 // are then split into a statement each. If the drain split them, it would take a commit for each and more failures.
-func (c *session) commitRows(ctx context.Context, rows []sqlsink.Row) (inserted int64, err error) {
-	inserted, err = c.commitStatements(ctx, rows, len(rows))
-	if isCardinalityViolation(err) && len(rows) > 1 {
+func (c *session) commitRows(ctx context.Context, rows []sqlsink.Row, perStatement int) (inserted int64, err error) {
+	inserted, err = c.commitStatements(ctx, rows, perStatement)
+	if isCardinalityViolation(err) && perStatement > 1 {
 		return c.commitStatements(ctx, rows, 1)
 	}
 	return inserted, err
 }
 
-// commitStatements is commitRows with perStatement rows in each INSERT. It takes one round trip.
+// commitStatements is one try of commitRows, with perStatement rows in each INSERT. It takes one round trip.
 func (c *session) commitStatements(ctx context.Context, rows []sqlsink.Row, perStatement int) (int64, error) {
 	var inserted int64
 	p := c.plan

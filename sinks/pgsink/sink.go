@@ -40,8 +40,6 @@ type Sink struct {
 	// before closed is set.
 	wg sync.WaitGroup
 
-	triggers triggerWarnings
-
 	mu     sync.Mutex
 	idle   []*session // guarded by mu
 	closed bool       // guarded by mu
@@ -87,7 +85,6 @@ func (s *Sink) Abilities() sinks.Abilities {
 	return sinks.Abilities{
 		ReportsProgress: true, IgnoresBatchKey: true, KeepsOrder: s.opts.OrderedBatches,
 		FieldFallbacks: s.fields.Fallbacks, UnmatchedFields: s.fields.Unmatched, Check: s.check,
-		LogTo:   s.triggers.log.Store,
 		Timeout: s.opts.Timeout,
 	}
 }
@@ -150,13 +147,15 @@ func (s *Sink) insert(ctx context.Context, a *patience.Attempt, b sinks.Batch, o
 			if err := c.check(ctx, &s.opts); err != nil {
 				return err
 			}
-			s.triggers.warn(s.opts.Table, c.plan.triggers)
 			rows := sqlsink.Rows(b, out, c.plan.rule, s.fields, c.plan.fields, "+00")
 			if len(rows) == 0 {
 				return nil
 			}
 			a.Sending()
-			return c.insert(ctx, rows, a.Answered)
+			if b.KeepOrder {
+				return c.insertInOrder(ctx, rows, a.Answered)
+			}
+			return c.insert(ctx, rows, len(rows), a.Answered)
 		},
 		Confirm:   func() error { return c.confirmColumns(ctx) },
 		Forget:    func() { c.checked = time.Time{} },

@@ -3,7 +3,6 @@
 package pgsink
 
 import (
-	"log/slog"
 	"strings"
 	"testing"
 
@@ -25,15 +24,13 @@ func TestOrderedBatchesAndTriggers(t *testing.T) {
 			"ON CONFLICT (payload) DO UPDATE SET payload = excluded.payload"),
 		function("ambiguous", "PERFORM (SELECT n FROM seen)"),
 		function("raises", "IF (SELECT count(*) FROM seen) > 1 THEN RAISE SQLSTATE '21S01'; END IF"))
-	open := func(t *testing.T, o Options, statement string) (*Sink, *strings.Builder) {
+	open := func(t *testing.T, o Options, statement string) *Sink {
 		server.Exec("DROP TABLE IF EXISTS weir_records", "TRUNCATE seen, latest",
 			plainTable+" PARTITION BY RANGE (record_id)",
 			"CREATE TABLE part PARTITION OF weir_records DEFAULT", statement,
 			"GRANT ALL ON weir_records, seen, latest TO writer")
 		o.URL, o.PasswordFile = server.URL("writer"), pgtest.PasswordFile(t)
-		s, output := sinktest.Open(t, New, o), new(strings.Builder)
-		s.Abilities().LogTo(slog.New(slog.NewTextHandler(output, nil)))
-		return s, output
+		return sinktest.Open(t, New, o)
 	}
 	ordered := Options{OrderedBatches: true}
 	counting := func(when string) string { return "CREATE TRIGGER mine " + when + " EXECUTE FUNCTION count_rows()" }
@@ -43,37 +40,37 @@ func TestOrderedBatchesAndTriggers(t *testing.T) {
 		statement string
 		opts      Options
 		counts    string // the rows that the trigger saw, each time it fired for a batch of three
-		warnings  int
 	}{
-		"after each row":          {afterRow, ordered, "3 3 3", 1},
-		"after the statement":     {counting("AFTER INSERT OR UPDATE ON weir_records"), ordered, "3", 1},
-		"on a partition":          {counting("AFTER INSERT ON part FOR EACH ROW"), ordered, "3 3 3", 1},
-		"before each row":         {counting("BEFORE INSERT ON weir_records FOR EACH ROW"), ordered, "0 1 2", 0},
-		"a partition's statement": {counting("AFTER INSERT ON part"), ordered, "", 0},
-		"after an update":         {counting("AFTER UPDATE ON weir_records FOR EACH ROW"), ordered, "", 0},
-		"disabled":                {afterRow + "; ALTER TABLE weir_records DISABLE TRIGGER mine", ordered, "", 0},
-		"a foreign key":           {"ALTER TABLE weir_records ADD other bytea REFERENCES latest", ordered, "", 0},
-		"without the setting":     {afterRow, Options{}, "3 3 3", 0},
+		"after each row": {afterRow, ordered, "1 2 3"},
+		"harmless":       {afterRow, Options{OrderedBatches: true, HarmlessTriggers: "other, mine"}, "3 3 3"},
+		"deferred": {
+			"CREATE CONSTRAINT TRIGGER mine AFTER INSERT ON part INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION count_rows()",
+			ordered, "1 2 3",
+		},
+		"after the statement":     {counting("AFTER INSERT OR UPDATE ON weir_records"), ordered, "1 2 3"},
+		"on a partition":          {counting("AFTER INSERT ON part FOR EACH ROW"), ordered, "1 2 3"},
+		"before each row":         {counting("BEFORE INSERT ON weir_records FOR EACH ROW"), ordered, "0 1 2"},
+		"a partition's statement": {counting("AFTER INSERT ON part"), ordered, ""},
+		"after an update":         {counting("AFTER UPDATE ON weir_records FOR EACH ROW"), ordered, ""},
+		"disabled":                {afterRow + "; ALTER TABLE weir_records DISABLE TRIGGER mine", ordered, ""},
+		"a foreign key":           {"ALTER TABLE weir_records ADD other bytea REFERENCES latest", ordered, ""},
+		"without the setting":     {afterRow, Options{}, "3 3 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, output := open(t, tc.opts, tc.statement)
-			sinktest.DeliverAll(t, s, sinktest.Batch("first", 3))
+			s := open(t, tc.opts, tc.statement)
+			b := sinktest.Batch("first", 3)
+			b.KeepOrder = tc.opts.OrderedBatches
+			sinktest.DeliverAll(t, s, b)
 			var counts string
 			const query = "SELECT coalesce(string_agg(n::text, ' ' ORDER BY n), '') FROM seen"
 			if err := server.Connect().QueryRow(t.Context(), query).Scan(&counts); err != nil || counts != tc.counts {
 				t.Errorf("the trigger saw %q rows, want %q: %v", counts, tc.counts, err)
 			}
-			sinktest.DeliverAll(t, s, sinktest.Batch("second", 3))
-			if n := strings.Count(output.String(), "table=weir_records trigger=mine"); n != tc.warnings {
-				t.Errorf("%d warnings, want %d: %s", n, tc.warnings, output)
-			}
-			if tc.warnings == 0 && output.Len() > 0 {
-				t.Errorf("log output: %s", output)
-			}
 		})
 	}
 	t.Run("a cardinality violation splits the batch", func(t *testing.T) {
-		s, _ := open(t, ordered, "CREATE TRIGGER mine AFTER INSERT ON weir_records REFERENCING NEW TABLE AS added "+
+		s := open(t, Options{OrderedBatches: true, HarmlessTriggers: "mine"}, "CREATE TRIGGER mine AFTER INSERT ON weir_records "+
+			"REFERENCING NEW TABLE AS added "+
 			"EXECUTE FUNCTION upsert()")
 		b := sinktest.BatchOf("one key", "another", "one key", "one key")
 		b.KeepOrder = true
@@ -98,7 +95,7 @@ func TestOrderedBatchesAndTriggers(t *testing.T) {
 		for _, lookup := range []string{"ambiguous", "raises"} {
 			t.Run("a lookup's cardinality violation is retried/"+name+"/"+lookup, func(t *testing.T) {
 				for _, b := range []sinks.Batch{sinktest.BatchOf("hit"), sinktest.BatchOf("good", "hit", "good")} {
-					s, _ := open(t, o, "CREATE TRIGGER mine BEFORE INSERT ON weir_records FOR EACH ROW "+
+					s := open(t, o, "CREATE TRIGGER mine BEFORE INSERT ON weir_records FOR EACH ROW "+
 						"WHEN (NEW.payload = 'hit') EXECUTE FUNCTION "+lookup+"()")
 					b.KeepOrder = o.OrderedBatches
 					server.Exec("INSERT INTO seen VALUES (1), (2)")

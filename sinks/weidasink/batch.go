@@ -261,6 +261,9 @@ func (a *attempt) exchangeBatch(link steer.Link, r request) (*weida.IncomingMeta
 		defer s.batchSlots.Release(int64(len(r.records)))
 	}
 	meta, body := s.encode(link, r)
+	if order := a.order(); order.IsSet() {
+		meta.Extensions = append(meta.Extensions, weida.Extension{Key: uplink.OrderExtension, Value: order.String()})
+	}
 	t, reply, err := s.openOn(a.ctx, link, meta)
 	if errors.Is(err, weida.ErrUnsupported) {
 		return nil, nil, errNoBatches
@@ -274,6 +277,10 @@ func (a *attempt) exchangeBatch(link steer.Link, r request) (*weida.IncomingMeta
 		return nil, nil, context.Cause(a.ctx)
 	case errors.Is(err, weida.ErrUnsupported): // such as a node whose queue an older node serves
 		return nil, nil, errNoBatches
+	}
+	if err == nil && !r.isInquiry {
+		_, isVerified := confirm.Extension(uplink.OrderExtension)
+		s.noteOrder(a.order().IsSet() && !isVerified)
 	}
 	return confirm, refused, moreSpecific(unwritten, err)
 }

@@ -63,6 +63,7 @@ func (s *Sink) Deliver(parent context.Context, b sinks.Batch) []sinks.Outcome {
 		understood = a.sendBatches()
 	}
 	if !understood {
+		s.noteOrder(a.order().IsSet())
 		a.sendSingly()
 	}
 	a.fillUnsent()

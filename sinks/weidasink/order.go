@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -34,4 +35,30 @@ func (a *attempt) keepOnlyFirst() {
 // isOrdered reports whether the records must go to the same receiver as those of earlier calls.
 func (a *attempt) isOrdered() bool {
 	return a.batch.IsOrdered() || a.batch.KeepOrder || a.sink.set.MaxInFlight == 1
+}
+
+// order returns what the receiver must keep.
+func (a *attempt) order() uplink.Order {
+	key, neverOvertake := a.batch.RequestedOrder()
+	return uplink.Order{Key: key, NeverOvertake: neverOvertake, HasOtherReceivers: a.sink.set.receivers > 1}
+}
+
+const unverifiedOrder = "weir cannot verify the order beyond this sink, because the receiver is a broker or a hub of " +
+	"1.8.0. A hub needs the same order_key and never_overtake, and one shard. A queue needs one consumer with " +
+	"max_unsettled = 1"
+
+// noteOrder notes whether the latest batch has an order that its receiver has not verified, and logs that once.
+func (s *Sink) noteOrder(isUnverified bool) {
+	s.isOrderUnverified.Store(isUnverified)
+	if log := s.log.Load(); isUnverified && log != nil && !s.hasLoggedOrder.Swap(true) {
+		log.Warn(unverifiedOrder)
+	}
+}
+
+// hints implements sinks.Abilities.Hints.
+func (s *Sink) hints() []string {
+	if s.isOrderUnverified.Load() {
+		return []string{unverifiedOrder}
+	}
+	return nil
 }

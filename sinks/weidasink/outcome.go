@@ -122,6 +122,8 @@ func (s *Sink) batchOutcome(err error, records int) sinks.Outcome {
 	switch {
 	case replied && reply.Code == uplink.CodeLater: // nothing counts against these records
 		return sinks.Outcome{Verdict: sinks.Retry, Unsent: true, Reason: sinks.CleanReason(reply.Message)}
+	case replied && reply.Code == uplink.CodeOrderLost:
+		return sinks.Outcome{Verdict: sinks.Hold, Unsent: true, Reason: sinks.CleanReason(reply.Message)}
 	case replied && reply.Code == uplink.CodeTooLarge && records > 1:
 		return sinks.Outcome{Verdict: sinks.Split, Reason: sinks.CleanReason(reply.Message)}
 	}
@@ -161,6 +163,8 @@ func (s *Sink) answerOf(link steer.Link, confirm *weida.IncomingMeta, refusals u
 			a.room = &uplink.Room{Bytes: uplink.RoomBytes(reply.Room.Value)}
 		}
 		return a
+	case replied && reply.Code == uplink.CodeOrderLost:
+		return &answer{state: refused, reason: sinks.CleanReason(reply.Message)}
 	case replied && reply.Code == uplink.CodeTooLarge:
 		return nil
 	case errors.Is(err, weida.ErrConnectionLost), errors.Is(err, weida.ErrIndeterminate) && !replied,

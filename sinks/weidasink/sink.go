@@ -61,7 +61,8 @@ type Sink struct {
 	backlog    atomic.Uint64 // the records that wait, as in uplink.Header
 	confirmed  atomic.Int64  // time of the last confirm in Unix nanoseconds, or 0
 
-	orderSupport orderSupport
+	orderSupport                      orderSupport
+	isOrderUnverified, hasLoggedOrder atomic.Bool // see noteOrder
 
 	log atomic.Pointer[slog.Logger] // for stalls and receivers; nil until Abilities.LogTo is called
 
@@ -152,7 +153,7 @@ func (s *Sink) Abilities() sinks.Abilities {
 		PerSender: true, NeedsOrder: s.receivers.needOrder,
 		IgnoresBatchKey: true, KeepsOrder: true, KeepsOrderNow: s.orderSupport.isAssumed,
 		Receivers: s.receivers.describe, AwaitReceivers: s.awaitReceivers,
-		Timeout: s.set.Timeout,
+		Timeout: s.set.Timeout, Hints: s.hints,
 	}
 }
 

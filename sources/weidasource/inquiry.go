@@ -60,8 +60,9 @@ func (s *Source) answerInquiry(sender string, header uplink.Header) (answer, err
 
 // answer is the content of a confirm.
 type answer struct {
-	refused uplink.Refusals
-	room    *uplink.Room // nil if it is not stated
+	keepsOrder bool // the batch has named an order, and the hub has checked it
+	refused    uplink.Refusals
+	room       *uplink.Room // nil if it is not stated
 	// isDelivered answers a delivery question with yes.
 	isDelivered bool
 }

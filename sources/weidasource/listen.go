@@ -128,6 +128,8 @@ func (s *Source) answer(ctx context.Context, in *weida.IncomingRequest) {
 	defer cancel()
 	defer context.AfterFunc(in.Context(), cancel)()
 	a, err := s.receive(ctx, in.Body())
+	wanted, asksOrder := in.Meta().Extension(uplink.OrderExtension)
+	orderErr := s.checkOrder(uplink.ParseOrder(wanted), a.records)
 	switch {
 	case errors.Is(err, uplink.ErrTooLarge):
 		s.refuse(in, uplink.CodeTooLarge, err)
@@ -137,6 +139,10 @@ func (s *Source) answer(ctx context.Context, in *weida.IncomingRequest) {
 		s.refuse(in, uplink.CodeLater, errors.New("the hub is stopping"))
 	case err != nil:
 		s.refuse(in, weida.CodeRejected, err)
+	case orderErr != nil:
+		a.release()
+		s.hub.Trouble(fmt.Sprintf("records of %q: %v", s.peers.Name(in.Meta().Peer), orderErr))
+		s.refuse(in, uplink.CodeOrderLost, orderErr)
 	default:
 		reply, err := s.keep(in.Meta().Peer, a)
 		endShare() // before the answer, after which the edge sends its next batch
@@ -144,6 +150,7 @@ func (s *Source) answer(ctx context.Context, in *weida.IncomingRequest) {
 			s.refuse(in, uplink.CodeLater, err)
 			return
 		}
+		reply.keepsOrder = asksOrder
 		question, isAsked := in.Meta().Extension(uplink.QuestionExtension)
 		if isAsked && a.isBatch && a.header.Records == 0 {
 			reply.isDelivered = s.awaitDelivered(ctx, in.Meta().Peer, uplink.HopOfQuestion(question))
@@ -183,6 +190,9 @@ func (s *Source) confirm(in *weida.IncomingRequest, ofBatch bool, a answer) {
 		if a.room != nil {
 			room := weida.Extension{Key: uplink.RoomExtension, Value: a.room.String()}
 			confirm.Extensions = append(confirm.Extensions, room)
+		}
+		if a.keepsOrder {
+			confirm.Extensions = append(confirm.Extensions, weida.Extension{Key: uplink.OrderExtension})
 		}
 		if a.isDelivered {
 			confirm.Extensions = append(confirm.Extensions, weida.Extension{Key: uplink.QuestionExtension})

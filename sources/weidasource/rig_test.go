@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
@@ -59,7 +60,7 @@ func (h *testHub) wiring() Hub {
 	routes := map[string]sources.Log{PlainPath: sources.Tagged(shard, 1), "/v1/traces": sources.Tagged(shard, 2)}
 	return Hub{
 		Log: shard, Data: h.faults, MaxBytes: h.log.MaxBytes, UsedBytes: h.log.UsedBytes, Downstream: h,
-		Backlog: &h.backlog,
+		Backlog: &h.backlog, Sinks: func(string) []string { return []string{"default"} },
 		Route:   func(path string) sources.Log { return routes[path] },
 		Trouble: func(reason string) { fmt.Fprintln(&h.said, reason) }, Logger: slog.New(slog.NewTextHandler(&h.said, nil)),
 	}
@@ -67,6 +68,9 @@ func (h *testHub) wiring() Hub {
 
 func (h *testHub) Hops() []string   { return []string{uplink.Hop("", h.log.Instance())} }
 func (h *testHub) NeedsOrder() bool { return h.ordered.Load() }
+
+// OrdersOf has a sink that keeps every order.
+func (h *testHub) OrdersOf([]string) []order.Settings { return []order.Settings{{NeverOvertake: true}} }
 
 func (h *testHub) start(t *testing.T, o Options) *testHub {
 	o.IdentityDir = filepath.Join(t.TempDir(), "key")

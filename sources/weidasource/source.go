@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/sources"
 	"github.com/weir-agent/weir/wab"
@@ -53,8 +54,9 @@ type Hub struct {
 	Backlog    Backlog
 	// Route returns the same log for the records at a path, or nil if no sink takes them.
 	Route func(path string) sources.Log
-	// Group is nil unless the weir has several weida sources. Sinks then names the sinks that take a path.
+	// Group is nil unless the weir has several weida sources.
 	Group *Group
+	// Sinks names the sinks that take a path.
 	Sinks func(path string) []string
 	// Trouble is told why records are not taken. It must not block.
 	Trouble func(reason string)
@@ -67,6 +69,8 @@ type Downstream interface {
 	Hops() []string
 	// NeedsOrder reports whether a sink depends on the order in which an edge's records arrive.
 	NeedsOrder() bool
+	// OrdersOf returns the order settings of the named sinks.
+	OrdersOf(sinks []string) []order.Settings
 }
 
 // Source is a sources.Source.

@@ -48,6 +48,7 @@ type scratch struct {
 // place is the log for a record, or the reason why it has none.
 type place struct {
 	log      sources.Log
+	path     string
 	audience audience
 	refusal  string
 	final    bool // no change at the hub can make it accept the record
@@ -60,9 +61,9 @@ func newStore(hub Hub) *store {
 		case log == nil:
 			return place{refusal: fmt.Sprintf("no sink of the hub takes %.96q: add that to the paths of one", path)}
 		case hub.Group == nil:
-			return place{log: log}
+			return place{log: log, path: path}
 		}
-		return place{log: log, audience: audienceOf(hub.Sinks(path))}
+		return place{log: log, path: path, audience: audienceOf(hub.Sinks(path))}
 	}
 	owner := "source.weida " + hub.Name
 	s := &store{

@@ -298,7 +298,7 @@ func (w *worker) failed(c attempt, f send.Failure, v send.Result) {
 		End:         v.Ended,
 		LastSuccess: c.lastSuccess,
 		Rejected:    f.Class.Objects(),
-		Curable:     w.sender.Router.Able.Forwards && !f.Class.Objects(), // a hub or broker says if a refusal is final
+		Curable:     isCurable(&w.sender.Router.Able, f.Class),
 		Doubted:     w.index.doubt.Active(v.Ended),
 		Throttled:   f.Class == blame.Throttled,
 		Flaky:       l.flaky && f.Class == blame.Failed,
@@ -346,4 +346,10 @@ func (w *worker) spareOnlyRequest(l *lane, e *entry, f send.Failure, v send.Resu
 	if hung && e.Reason == schedule.Suspect && w.sender.Pacer.MostCalls() == 1 {
 		l.queue.Postpone(e, v.Ended.Add(hangRest*took))
 	}
+}
+
+// isCurable returns schedule.Failure.Curable.
+func isCurable(able *sinks.Abilities, class blame.Class) bool {
+	saysIfFinal := able.Forwards // A hub or a broker does.
+	return saysIfFinal && !class.Objects() || able.HoldsAreCurable && class == blame.Denied
 }

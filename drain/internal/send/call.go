@@ -91,6 +91,12 @@ func (c *call) KeyOf(shard int, r *record.Record) string {
 // destinations then keeps to one.
 func (c *call) IsOrdered() bool { return c.rule.Key != order.None }
 
+// RequestedOrder returns the settings that concern order.
+func (c *call) RequestedOrder() (key string, neverOvertake bool) {
+	settings := c.sender.Router.Plan.Settings()
+	return settings.OrderKey, settings.NeverOvertake
+}
+
 // deadline returns when the call times out, unless it makes progress.
 func (c *call) deadline() time.Time {
 	return c.permit.Started.Add(time.Duration(c.moved.Load()) + c.sender.SinkTimeout)

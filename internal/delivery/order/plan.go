@@ -65,6 +65,9 @@ func (p *Plan) Keyed() bool { return p.settings.OrderKey != "" }
 // FinalsBlockKeys reports whether a final dead letter holds back the later records of its key.
 func (p *Plan) FinalsBlockKeys() bool { return p.Keyed() && p.settings.NeverOvertake }
 
+// Settings returns those that the plan follows from.
+func (p *Plan) Settings() Settings { return p.settings }
+
 func (p *Plan) strict() bool { return p.settings.NeverOvertake && !p.Keyed() }
 
 // RuleOf returns the rule for the lanes of a stream. If p.Stream is nil, all records are in the zero stream.

@@ -3,7 +3,9 @@ package field
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,7 +22,7 @@ import (
 const (
 	// Unknown stands in a name for a field that is missing or odd, unless the field has its own fallback.
 	Unknown = "unknown"
-	// maxNameBytes limits a value in a key, subject, label or index.
+	// maxNameBytes limits a value in a topic, subject, label or index.
 	maxNameBytes = 512
 )
 
@@ -216,24 +218,81 @@ func (r *Record) Time() time.Time {
 	return r.Appended.UTC()
 }
 
+var errUnreadableTime = errors.New("is from time_field, which has a time that weir cannot read: write it like " +
+	"2026-09-21T16:13:20+02:00")
+
 // ownTime returns the value of time_field.
 func (r *Record) ownTime() (at time.Time, ok bool) {
 	v, _ := r.value(r.reader.time, false)
-	written, err := ReadTime(TextOf(v))
-	if errors.Is(err, errEpochOrCompact) {
-		r.timeErr = err
-	}
-	if err != nil {
+	if v.Type == gjson.Null || IsBlank(v) {
 		return time.Time{}, false
 	}
-	at, r.timeErr = written.Instant(r.reader.zone)
-	return at, r.timeErr == nil && isPlausible(at)
+	written, err := ReadTime(TextOf(v))
+	switch {
+	case err == nil:
+		at, r.timeErr = written.Instant(r.reader.zone)
+	case errors.Is(err, errEpochOrCompact):
+		r.timeErr = err
+	default:
+		r.timeErr = errUnreadableTime
+	}
+	if r.timeErr == nil && !isPlausible(at) {
+		r.timeErr = errors.New("is from time_field, whose time is out of range")
+	}
+	return at, r.timeErr == nil
 }
 
-// TimeError returns why the value of time_field, although it is a time, names no single instant, or nil.
-func (r *Record) TimeError() error { return r.timeErr }
+// TimeError returns why Time has not used the value of time_field although the record has one, or nil. The error names
+// the field.
+func (r *Record) TimeError() error {
+	if r.timeErr == nil {
+		return nil
+	}
+	return fmt.Errorf("%w ({%s})", r.timeErr, strings.Join(r.reader.time.Fields(), "}, {"))
+}
 
-// Name fills in t for a key, a subject, a label or an index. Unless escape is nil, it replaces the characters
+// Key fills in t for the key of a message, which must tell records apart, so no value is replaced. It returns nil if a
+// field is missing and has no fallback of its own, or if nothing is left.
+func (r *Record) Key(t Template) []byte {
+	var key []byte
+	for _, ref := range t.refs {
+		v := r.Get(ref.name)
+		if ref.label != "" {
+			r.note(ref.label, v.Exists())
+		}
+		value := TextOf(v)
+		if v.Type == gjson.Null || value == "" {
+			r.reader.fallbacks.Add(1)
+			value = ref.fallback
+		}
+		if v.Type == gjson.Null && !ref.hasFallback {
+			return nil
+		}
+		key = append(key, ref.before+value...)
+	}
+	return append(key, t.tail...)
+}
+
+// Finds reports whether t takes something from the record's JSON, or has a fallback in its place. paths are the fields
+// that it has looked for in vain.
+func (r *Record) Finds(t Template) (isFound bool, paths []string) {
+	refs := t.refs
+	if t.Names("time", "date") {
+		refs = slices.Concat(refs, r.reader.time.refs)
+	}
+	for _, ref := range refs {
+		if !isPath(ref.name) {
+			continue
+		}
+		if ref.hasFallback || r.Get(ref.name).Exists() {
+			return true, nil
+		}
+		paths = append(paths, "{"+ref.name+"}")
+	}
+	return false, paths
+}
+
+// Name fills in t for a topic, a subject, a label or an index. Unless escape is nil, it replaces the characters
 // of a value that would mean something there.
 func (r *Record) Name(t Template, escape func(rune) rune) string {
 	name := ""

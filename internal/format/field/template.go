@@ -95,6 +95,17 @@ func (t Template) Names(names ...string) bool {
 	return slices.ContainsFunc(t.refs, func(r ref) bool { return slices.Contains(names, r.name) })
 }
 
+// Fields returns the names of the fields of t, with each header's in its canonical form.
+func (t Template) Fields() (names []string) {
+	for _, r := range t.refs {
+		if r.header != "" {
+			r.name = headerPrefix + r.header
+		}
+		names = append(names, r.name)
+	}
+	return names
+}
+
 // ReadsRecord reports whether t depends on what a record says, so that its producer chooses the result.
 func (t Template) ReadsRecord() bool {
 	return slices.ContainsFunc(t.refs, func(r ref) bool { return isPath(r.name) || builtin[r.name] || r.header != "" })

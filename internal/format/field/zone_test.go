@@ -1,6 +1,7 @@
 package field
 
 import (
+	"errors"
 	"testing"
 	"time"
 	_ "time/tzdata"
@@ -24,11 +25,11 @@ func TestTheZoneAppliesToTimesWithoutOne(t *testing.T) {
 		{"Europe/Berlin", "2026-10-25 03:00:00", "2026-10-25T02:00:00Z", nil},
 		{"Europe/Berlin", "2026-03-29 02:30:00", appended, errSkippedHour},
 		{"", "202609211413", appended, errEpochOrCompact},
-		{"", "0", appended, nil},
+		{"", "0", appended, errUnreadableTime},
 	} {
 		stored := record.Record{Payload: []byte(`{"at":"` + c.text + `"}`), Appended: time.Unix(1e9, 0)}
 		r := NewReader("at", c.zone).Open(&stored, 0)
-		if got := r.Get("time").Str; got != c.want || r.TimeError() != c.err {
+		if got := r.Get("time").Str; got != c.want || !errors.Is(r.TimeError(), c.err) {
 			t.Errorf("%+v: %s, %v", c, got, r.TimeError())
 		}
 	}

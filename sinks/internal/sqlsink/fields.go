@@ -50,6 +50,8 @@ type Field struct {
 	InKey bool
 
 	template field.Template
+	// isAllThatIsKept says that the table has no column for the whole record.
+	isAllThatIsKept bool
 }
 
 // IsTime reports whether the column is known to get times, whatever the records say.
@@ -123,6 +125,9 @@ const maxValuesBytes = 2 * record.MaxBytes
 var errRowTooLarge = fmt.Errorf("makes the row's values larger than %d MiB", maxValuesBytes>>20)
 
 func valuesOf(r *field.Record, fields []Field, times timeFormat) (values []*string, reason string) {
+	if missing := missingFields(r, fields); missing != nil {
+		return nil, "the table has no payload column, and the record has none of the fields " + strings.Join(missing, ", ")
+	}
 	values = make([]*string, len(fields))
 	texts := make([]string, len(fields))
 	size := 0
@@ -151,11 +156,30 @@ func valuesOf(r *field.Record, fields []Field, times timeFormat) (values []*stri
 	return values, ""
 }
 
-// WithoutPayload is the rule for a table that keeps only fields. Nothing would be left of plain text.
+// missingFields returns the mapped fields if the row would have nothing of what the record says, and otherwise nil.
+func missingFields(r *field.Record, fields []Field) (missing []string) {
+	for i := range fields {
+		if !fields[i].isAllThatIsKept {
+			return nil
+		}
+		isFound, paths := r.Finds(fields[i].template)
+		if isFound {
+			return nil
+		}
+		missing = append(missing, paths...)
+	}
+	return missing
+}
+
+// WithoutPayload notes in fields that the table keeps nothing else, and returns its rule. Nothing would be left of
+// plain text.
 func WithoutPayload(fields []Field) Rule {
 	keepsText := slices.ContainsFunc(fields, func(f Field) bool { return f.template.Names("message") })
 	if keepsText {
 		return nil
+	}
+	for i := range fields {
+		fields[i].isAllThatIsKept = true
 	}
 	return func(payload []byte) string {
 		if field.ParseJSON(string(payload)).Type != gjson.JSON {

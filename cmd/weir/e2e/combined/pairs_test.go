@@ -68,11 +68,14 @@ var events = []string{
 
 // neverTogether lists the pairs that cannot be active together, with the reason.
 var neverTogether = map[pair]string{
-	pairOf("merge", "rescue"):             "each ends with every record delivered",
-	pairOf("order key", "strict order"):   "a sink has one order",
-	pairOf("spill", "fresh first"):        "only an order key spills",
-	pairOf("order key", "fresh first"):    "a sink has one order",
-	pairOf("strict order", "fresh first"): "a sink has one order",
+	pairOf("merge", "rescue"):                "each ends with every record delivered",
+	pairOf("order key", "strict order"):      "a sink has one order",
+	pairOf("order key", "several shards"):    "an order needs one shard",
+	pairOf("strict order", "several shards"): "an order needs one shard",
+	pairOf("spill", "several shards"):        "an order needs one shard",
+	pairOf("spill", "fresh first"):           "only an order key spills",
+	pairOf("order key", "fresh first"):       "a sink has one order",
+	pairOf("strict order", "fresh first"):    "a sink has one order",
 }
 
 type pair [2]string

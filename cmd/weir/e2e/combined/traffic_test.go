@@ -197,7 +197,7 @@ func (h *history) appendToFile(records []*record) {
 func (h *history) sendFromEdge(records []*record) {
 	url, err := (&launch.Node{Process: h.daemon}).URL()
 	h.must(err)
-	config := "segment_bytes = '64KiB'\n[drain]\nlinger = '0s'\nnever_overtake = true\n" + launch.EdgeSettings(url)
+	config := "segment_bytes = '64KiB'\n[drain]\nlinger = '0s'\nmax_in_flight = 1\n" + launch.EdgeSettings(url)
 	edge, err := launch.NewWeir(h.program, h.path(fmt.Sprint("edge", records[0].number)), config)
 	h.must(err)
 	defer edge.Close()

@@ -204,6 +204,10 @@ func startCases() []startCase {
 			config: httpOnPort + httpSink + "signing_scheme = 'github'\nsigning_secret_env = 'SECRET'",
 		},
 		{
+			name: "order: several shards", verdict: refusedAnywhere, mention: "one shard",
+			config: "wab.shards = 2\ndrain.never_overtake = true",
+		},
+		{
 			name: "http: joined JSON", verdict: refusedAnywhere, mention: "no separator",
 			config: httpSink + "format = 'template'\nrecord = '{{.Payload}}'",
 		},

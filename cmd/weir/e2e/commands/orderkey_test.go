@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/internal/test/launch"
 	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
@@ -181,7 +182,56 @@ func TestAnOrderKeyThatCannotWorkIsReported(t *testing.T) {
 	a.want(`sink try {"order":"one"}`, 0, "missing {.order_id} for order_key")
 
 	a.configure(strings.Replace(keyedSink, "[wab]", "[wab]\nshards = 2", 1))
-	a.want("config check", 0, "set wab.shards = 1")
+	a.want("config check", 2, "set wab.shards = 1")
+}
+
+func TestAnOrderedSinkStillDeliversWhatSeveralShardsHave(t *testing.T) {
+	t.Parallel()
+	a := newOrderAPI(t, func(string, int) int { return http.StatusServiceUnavailable })
+	unordered := regexp.MustCompile(`(?m)^(order_key|never_overtake).*`).ReplaceAllString(keyedSink, "")
+	a.startWith(strings.Replace(unordered, "[wab]", "[wab]\nshards = 4", 1))
+	orders := []string{"a", "b", "c", "d"}
+	for _, order := range orders { // Each push has its own connection, and so its own shard.
+		a.pushSteps(5, order)
+	}
+	a.Stop()
+	a.reset(func(string, int) int { return http.StatusOK })
+	a.startWith(keyedSink)
+	a.run("drain wait --timeout 5m", 0)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, order := range orders {
+		if got := a.arrived[order]; len(got) != 5 || !slices.IsSorted(got) {
+			t.Errorf("order %s has arrived as %v", order, got)
+		}
+	}
+}
+
+func TestAnEdgeHoldsItsRecordsUntilItsHubKeepsTheirOrder(t *testing.T) {
+	t.Parallel()
+	const source = "\n[source.weida]\nlisten = ['127.0.0.1:0']\nanybody = true\n"
+	hub := newOrderAPI(t, func(string, int) int { return http.StatusOK })
+	hub.startWith(regexp.MustCompile(`(?m)^order_key.*`).ReplaceAllString(keyedSink, "") + source)
+	url := regexp.MustCompile(`weida://\S+`).FindString(hub.run("status", 0))
+	edge := newOrderAPI(t, nil)
+	edge.startWith("[drain]\norder_key = '{.order}'\n" + launch.EdgeSettings(url))
+	edge.pushSteps(50, "one")
+	edge.AwaitStatus("a hold", func(st launch.Status) bool { return st.Shards[0].Drain.State == "held" })
+	edge.want("status", 0, `set drain.order_key = "{.order}"`)
+
+	hub.configure(keyedSink + source)
+	hub.run("reload", 0)
+	edge.run("reload", 0)
+	edge.run("drain wait --timeout 5m", 0)
+	hub.run("drain wait --timeout 5m", 0)
+	if out := edge.run("status", 0); strings.Contains(out, "cannot verify") {
+		t.Error(out)
+	}
+	hub.mu.Lock()
+	defer hub.mu.Unlock()
+	if got := hub.arrived["one"]; len(got) != 50 || !slices.IsSorted(got) {
+		t.Errorf("the steps have arrived as %v", got)
+	}
 }
 
 func TestTheStatusSaysWhetherARequeueKeepsTheOrder(t *testing.T) {

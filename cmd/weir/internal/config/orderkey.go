@@ -12,12 +12,13 @@ import (
 	"github.com/weir-agent/weir/sinks/httpsink"
 	"github.com/weir-agent/weir/sinks/kafkasink"
 	"github.com/weir-agent/weir/sinks/weidasink"
+	"github.com/weir-agent/weir/sources/weidasource"
 	"github.com/weir-agent/weir/wab/record"
 )
 
 // orderKeyOf returns the order key of s, which has no fields if there is none.
 func (c *Config) orderKeyOf(s *Sink) field.Template {
-	key, _ := field.Parse(c.DrainOf(s).OrderKey) // checkOrderKey reports the error
+	key, _ := field.Parse(c.DrainOf(s).OrderKey) // checkOrder reports the error
 	return key
 }
 
@@ -47,37 +48,45 @@ func (c *Config) MissingInOrderKey(s *Sink, r *record.Record) []string {
 	return fields.Unmatched(1)
 }
 
-// checkOrderKey refuses an order key that s cannot keep, and warns if the log does not keep it.
-func (c *Config) checkOrderKey(l *setting.Loader, s *Sink) {
-	key, name := c.DrainOf(s).OrderKey, s.drainKey("order_key")
-	if key == "" {
+// checkOrder refuses an order that the log or the destination of s would not keep.
+func (c *Config) checkOrder(l *setting.Loader, s *Sink) {
+	o, short := c.DrainOf(s), "order_key"
+	if o.OrderKey == "" {
+		short = "never_overtake"
+	}
+	name := s.drainKey(short)
+	if o.OrderKey == "" && !o.NeverOvertake {
 		return
 	}
-	if err := (drain.Options{OrderKey: key}).Check(); err != nil {
+	if err := (drain.Options{OrderKey: o.OrderKey}).Check(); err != nil {
 		// [drain] has been checked as a whole.
 		l.If(name != "drain.order_key", name, "%s", strings.TrimPrefix(err.Error(), "drain.order_key: "))
 		return
 	}
-	if why := s.cannotKeepOrder(key); why != "" {
+	if why := s.cannotKeepOrder(o); why != "" {
 		remedy := "remove it"
-		if name == "drain.order_key" {
+		if name == "drain."+short {
 			remedy = "remove it, or move it to the [sink.drain] section of the sinks that need it"
 		}
 		l.Add(name, "sink %s cannot keep this order, because %s. Otherwise %s", s.Name, why, remedy)
 	}
-	if c.WAB.Shards > 1 {
-		l.Warn(l.Origin(name), name, fmt.Sprintf("keeps the order only within a shard, and wab.shards is %d, so the "+
-			"records of a key that come over different connections can arrive out of order: set wab.shards = 1",
-			c.WAB.Shards))
-	}
+	l.If(c.WAB.Shards > 1, name, "needs one shard, because records in different shards have no order: set "+
+		"wab.shards = 1. weir still delivers what the other shards have")
 }
 
-// cannotKeepOrder returns why the destination would lose the order of a key, and what to do instead. It returns ""
-// if the order is kept.
-func (s *Sink) cannotKeepOrder(key string) string {
+// cannotKeepOrder returns why the destination would lose the order that o asks for, and what to do instead. It returns
+// "" if the order is kept.
+func (s *Sink) cannotKeepOrder(o drain.Options) string {
+	switch options := s.byType[s.Type].Options.(type) {
+	case *kafkasink.Options:
+		return kafkaLosesOrder(options, o.OrderKey)
+	case *weidasink.Options:
+		return hubsLoseOrder(options, o.NeverOvertake)
+	}
 	const sortByTime = ": sort by a time in the record when you read"
-	kafka, isKafka := s.byType[s.Type].Options.(*kafkasink.Options)
 	switch {
+	case o.OrderKey == "":
+		return ""
 	case s.Type == "s3":
 		return "objects have no order" + sortByTime
 	case s.Type == "clickhouse", s.preset() == httpsink.PresetClickHouse:
@@ -86,8 +95,42 @@ func (s *Sink) cannotKeepOrder(key string) string {
 		return "an OTLP request has many items: metrics are ordered without this setting"
 	case s.preset() == httpsink.PresetLoki:
 		return "the preset loki orders lines by its own rules: it needs no setting for that"
-	case isKafka && kafka.Key != key:
-		return fmt.Sprintf("Kafka keeps the order only within a partition: set sink.kafka.key = %q too", key)
+	}
+	return ""
+}
+
+// kafkaLosesOrder is cannotKeepOrder for Kafka. Without an orderKey, all records are one sequence.
+func kafkaLosesOrder(o *kafkasink.Options, orderKey string) string {
+	const withinPartition = "Kafka keeps the order only within a partition"
+	key, _ := field.Parse(o.Key) // The sink's Check reports the error.
+	isSticky := o.Partition == kafkasink.PartitionSticky
+	keyVaries := key.IsUnbounded() || key.Names("source", "peer")
+	switch {
+	case o.Partition == kafkasink.PartitionID:
+		return withinPartition + `: remove sink.kafka.partition = "id"`
+	case orderKey != "" && o.Key != orderKey:
+		return fmt.Sprintf("%s: set sink.kafka.key = %q too", withinPartition, orderKey)
+	case orderKey != "":
+		return ""
+	case key.ReadsRecord():
+		return fmt.Sprintf("%s, and sink.kafka.key chooses the partition: set order_key = %q", withinPartition, o.Key)
+	case isSticky && (o.Key == "" || keyVaries):
+		return withinPartition + `: remove sink.kafka.partition = "sticky"`
+	}
+	return ""
+}
+
+// hubsLoseOrder is cannotKeepOrder for an edge. If the URLs could be the nodes of a cluster, a hub refuses the order
+// when it gets the first batch.
+func hubsLoseOrder(o *weidasink.Options, neverOvertake bool) string {
+	keys, paths := o.Receivers()
+	mayBeCluster := o.RequiredAck == weidasink.AckReplicated || len(paths) == 1 && paths[0] != weidasource.PlainPath
+	switch {
+	case keys > 1 && o.SpreadOrdered:
+		return "sink.weida.spread_ordered sends its records to several hubs: remove that"
+	case keys > 1 && neverOvertake && !mayBeCluster:
+		return "a second hub would deliver later records while the first still has earlier ones: with never_overtake, " +
+			`list one hub in sink.weida.url. For the nodes of a cluster, set sink.weida.required_ack = "replicated"`
 	}
 	return ""
 }
@@ -97,14 +140,6 @@ func (c *Config) orderKeySurprises(s *Sink) (all []string) {
 	key, name := c.DrainOf(s).OrderKey, s.drainKey("order_key")
 	if key == "" {
 		return nil
-	}
-	weida, isWeida := s.byType[s.Type].Options.(*weidasink.Options)
-	switch {
-	case isWeida && weida.SpreadOrdered && strings.Contains(weida.URL, ","):
-		all = append(all, name+" keeps no order across the hubs, because sink.weida.spread_ordered is set")
-	case isWeida:
-		all = append(all, fmt.Sprintf("%s keeps the order only as far as the hub or broker. A hub delivers out of "+
-			"order unless it has order_key = %q and one shard; a queue needs one consumer with max_unsettled = 1", name, key))
 	}
 	isHub := slices.ContainsFunc(c.AllSources(), func(in Source) bool {
 		return in.Type == intake.Weida && s.selects(in.Name)

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -33,20 +34,44 @@ func TestAnOrderKeyIsCheckedAgainstItsSink(t *testing.T) {
 	}
 }
 
-func TestAnOrderKeyThatIsSpreadOverHubsGetsAHint(t *testing.T) {
-	const sink = "drain.order_key = '{.a}'\nsink.type = 'weida'\n[sink.weida]\n"
-	hub := "weida://sha256:" + strings.Repeat("a", 64) + "@127.0.0.1:1/"
-	one := "url = '" + hub + "a'\n"
-	two := "url = '" + hub + "a," + hub + "b'\n"
-	const spread = "spread_ordered = true"
-	for settings, want := range map[string]bool{two + spread: true, two: false, one + spread: false} {
-		cfg := mustLoadText(t, sink+settings)
-		var out strings.Builder
-		if err := cfg.PrintWarnings(&out, &cfg.Sink); err != nil {
-			t.Fatal(err)
+func TestAConfigurationThatContradictsItsOrderIsRefused(t *testing.T) {
+	const (
+		keyed  = "drain.order_key = '{.a}'\n"
+		strict = "drain.never_overtake = true\n"
+		kafka  = "sink.type = 'kafka'\n[sink.kafka]\nbrokers = '127.0.0.1:2'\ntopic = 't'\n"
+	)
+	edge := func(path, keys string) string {
+		var urls []string
+		for i, key := range keys {
+			urls = append(urls, fmt.Sprintf("weida://sha256:%s@127.0.0.1:%d%s", strings.Repeat(string(key), 64), i+1, path))
 		}
-		if hints := out.String(); strings.Contains(hints, "keeps no order") != want || len(cfg.Warnings) > 0 {
-			t.Errorf("%s\nhas the hints %q, and the warnings %q", settings, hints, cfg.Warnings)
+		return fmt.Sprintf("sink.type = 'weida'\n[sink.weida]\nurl = %q\n", strings.Join(urls, ","))
+	}
+	for text, want := range map[string]string{
+		keyed + "wab.shards = 2":                        "wab.shards = 1",
+		strict + "wab.shards = 2":                       "wab.shards = 1",
+		"wab.shards = 2\n[[sink]]\n" + rawSink + strict: "sink.drain.never_overtake: needs one shard",
+
+		keyed + kafka + "key = '{.a}'\npartition = 'id'":      `remove sink.kafka.partition = "id"`,
+		strict + kafka + "partition = 'id'":                   `remove sink.kafka.partition = "id"`,
+		strict + kafka + "partition = 'sticky'":               `remove sink.kafka.partition = "sticky"`,
+		strict + kafka + "partition = 'sticky'\nkey = '{id}'": `remove sink.kafka.partition = "sticky"`,
+		strict + kafka + "key = '{.a}'":                       `set order_key = "{.a}"`,
+		strict + kafka + "key = '{id}'":                       "",
+		strict + kafka + "partition = 'sticky'\nkey = 'all'":  "",
+		strict + keyed + kafka + "key = '{.a}'":               "",
+
+		strict + edge("/records", "ab"):                                  "list one hub",
+		strict + keyed + edge("/records", "ab"):                          "list one hub",
+		keyed + edge("/records", "ab") + "spread_ordered = true":         "spread_ordered",
+		keyed + edge("/records", "ab"):                                   "",
+		strict + edge("/records", "aa"):                                  "",
+		strict + edge("/orders", "abc"):                                  "",
+		strict + edge("/records", "abc") + "required_ack = 'replicated'": "",
+	} {
+		_, err := loadText(t, text)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
 }

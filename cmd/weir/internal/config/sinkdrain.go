@@ -92,7 +92,7 @@ func (c *Config) checkDrain(l *setting.Loader, s *Sink) {
 				units.FormatDuration(o.BackoffMax), units.FormatDuration(o.BackoffMin))
 		}
 	}
-	c.checkOrderKey(l, s)
+	c.checkOrder(l, s)
 	c.checkFreshFirst(l, s)
 	if o.NeverOvertake && o.OrderKey == "" && o.MaxInFlight > 1 {
 		l.If(slices.Contains(s.drain.given, "max_in_flight"), "sink.drain.max_in_flight",

@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -22,7 +21,6 @@ import (
 // webhookRig is a daemon whose HTTP sink delivers to a test endpoint.
 type webhookRig struct {
 	*Daemon
-	startLog string
 	requests chan *http.Request
 }
 
@@ -42,15 +40,13 @@ func startWebhooks(t *testing.T, settings string) *webhookRig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out bytes.Buffer
 	rig.Daemon, err = New(Options{
-		Config: cfg, Log: slog.New(slog.NewTextHandler(&out, nil)), Level: new(slog.LevelVar),
+		Config: cfg, Log: slog.New(slog.DiscardHandler), Level: new(slog.LevelVar),
 		Reread: func() (config.Config, error) { return cfg, nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	rig.startLog = out.String()
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- rig.Run(ctx) }()
@@ -100,4 +96,3 @@ func TestAReloadRotatesTheSigningSecretsOrRefusesThem(t *testing.T) {
 		}
 	}
 }
-

@@ -54,3 +54,15 @@ func (d *Downstream) NeedsOrder() bool {
 	}
 	return false
 }
+
+// OrdersOf implements weidasource.Downstream.
+func (d *Downstream) OrdersOf(sinks []string) (orders []order.Settings) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, name := range sinks {
+		if plan := d.orders[name]; plan != nil {
+			orders = append(orders, plan.Settings())
+		}
+	}
+	return orders
+}
