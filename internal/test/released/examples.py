@@ -83,7 +83,9 @@ def daemon(*flags: str | Path) -> Iterator[Path]:
     shutil.rmtree("/var/lib/weir", ignore_errors=True)
     with tempfile.TemporaryDirectory() as name, Path(name, "log").open("w") as output:
         log = Path(output.name)
-        weir = subprocess.Popen([WEIR, "run", *flags], cwd=name, stderr=output)
+        # Here /var/lib is a tmpfs, on which a stop with a backlog would fail.
+        env = {**os.environ, "WEIR_FAIL_IF_UNDELIVERED": "false"}
+        weir = subprocess.Popen([WEIR, "run", *flags], cwd=name, stderr=output, env=env)
         try:
             until("weir", lambda: weir.poll() is not None or "push a first record" in log.read_text())
             yield Path(name)

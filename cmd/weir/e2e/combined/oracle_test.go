@@ -47,12 +47,13 @@ func (h *history) wantNothingMissing(because string) {
 
 // checkExitStatus judges a graceful stop.
 func (h *history) checkExitStatus(status int) {
-	switch mayFail := h.settings["fail_if_undelivered"] != ""; {
+	isTemporary := h.disk.faulty == nil // weir cannot see the tmpfs behind the mount that injects faults.
+	switch mayFail := isTemporary || h.settings["fail_if_undelivered"] != ""; {
 	case status == 0 && h.handsOff():
 		h.wantMissingInBucket("weir has exited with status 0 after a hand-off")
 	case status == 1 && strings.Contains(h.daemon.Log.String(), "the hand-off is incomplete"):
 	case status == 0 && mayFail:
-		h.wantNothingMissing("weir has exited with status 0 despite fail_if_undelivered")
+		h.wantNothingMissing("weir has exited with status 0 despite fail_if_undelivered or a temporary disk")
 	case status == 0, status == 1 && mayFail:
 	default:
 		h.fail("exit", "weir has exited with status %d after SIGTERM", status)

@@ -42,6 +42,7 @@ func fillVolume(t *testing.T, path string) {
 func TestASpillLeavesTheLogItsSpace(t *testing.T) {
 	t.Parallel()
 	r := newSpillRig(t, mountVolume(t, 200))
+	r.Env = append(r.Env, "WEIR_FAIL_IF_UNDELIVERED=false") // The volume is a tmpfs.
 	r.sinks = append(r.sinks, spillSink{name: "second", path: gatedPath})
 	r.start()
 	before := r.status()

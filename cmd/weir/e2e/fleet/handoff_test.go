@@ -261,8 +261,11 @@ func TestAStopWithoutTheBucketFails(t *testing.T) {
 	p.want(1, "bucket may still hold delivered or dropped records", "erase --yes")
 	p.push("a").wantStop(1, "the hand-off is incomplete", "records_not_copied=1", "records_handed_off=0")
 
-	// The exit status is up to fail_if_undelivered, but the last line is an error in any case.
 	p.start(strings.Replace(d.config("api"), "fail_if_undelivered = true\n", "", 1))
+	p.wantStop(1, "set fail_if_undelivered = false")
+
+	// The user can accept the loss, but the last line is an error in any case.
+	p.start(strings.Replace(d.config("api"), "fail_if_undelivered = true", "fail_if_undelivered = false", 1))
 	p.wantStop(0, `level=ERROR msg="the hand-off is incomplete`, "level=ERROR msg=stopped records_remaining=1")
 }
 
