@@ -90,10 +90,10 @@ func (s *sim) isParkedOnArrival(a *simAnswer, l *deadletter.Letter) bool {
 // orderKey is what the records that keep their order have in common.
 type orderKey struct{ shard, tenant, key int }
 
-// keyOf returns false for a record without a key.
+// keyOf returns false for a record that keeps no order by key.
 func (s *sim) keyOf(n int) (orderKey, bool) {
 	k := orderKey{shard: s.e.records[n].shard, tenant: s.e.tenantOf(n), key: s.e.keyOf(n)}
-	return k, k.key != 0 && !s.e.isSeries(k.tenant)
+	return k, (k.key != 0 || s.opts.NeverOvertake) && !s.e.isSeries(k.tenant)
 }
 
 // byKey returns the records of each key.
@@ -376,5 +376,24 @@ func TestAKeyFieldThatNoRecordHasIsReported(t *testing.T) {
 		if s.wait(time.Second); len(s.drain.KeyStats().Unmatched) > 0 {
 			t.Error("the field is still reported after a record has had it")
 		}
+	})
+}
+
+func TestUnderNeverOvertakeRecordsWithoutAKeyShareOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := simConfig{concurrency: 8}
+		c.opts.NeverOvertake = true
+		s := startKeyed(t, 1, c, 30*ms, 0, 0, 7, 0, 0, 8)
+		s.push(0, "small", nil, &sim400, nil, nil, nil, nil)
+		s.wait(time.Minute)
+		s.wantOnlyMissing(3, 4)
+		if worst := s.drain.KeyStats().Worst; len(worst) != 1 || worst[0].Key != "(no key)" {
+			t.Errorf("the stuck keys are %+v", worst)
+		}
+		if n := s.drain.Stats().Shards[0].WithoutKey; n != 4 {
+			t.Errorf("%d records count as having no key, want 4", n)
+		}
+		s.dropBad(s.e.records[1].id)
+		s.wantAllWithin(time.Minute)
 	})
 }

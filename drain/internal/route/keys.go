@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"hash/maphash"
@@ -11,6 +12,15 @@ import (
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
+
+// missingKey is the name of the key that the records without one share under never_overtake.
+const missingKey = "(no key)"
+
+// firstHashed is the lowest ID of a key that records have. Below it, each stream has an ID for missingKey.
+const firstHashed order.ID = 1 << 16
+
+// IsMissing reports whether an ID is that of records without a key.
+func IsMissing(id order.ID) bool { return id < firstHashed }
 
 // Keys reads the ordering keys of records. It is safe for concurrent use.
 type Keys struct {
@@ -42,7 +52,7 @@ func (k *Keys) Text(stored *record.Record, shard int) string {
 
 // Name is like Text for the status: at most 256 bytes, without control characters.
 func (k *Keys) Name(stored *record.Record, shard int) string {
-	return strings.Clone(sinks.CleanReason(k.Text(stored, shard)))
+	return strings.Clone(sinks.CleanReason(cmp.Or(k.Text(stored, shard), missingKey)))
 }
 
 // IDOf returns the key of a record of that stream.
@@ -52,18 +62,21 @@ func (k *Keys) IDOf(r *record.Record, shard int, of Stream) order.ID {
 	}
 	text := k.Text(r, shard)
 	if text == "" {
+		if of.Rule.Patience == order.Unlimited {
+			return order.ID(of.Number + 1)
+		}
 		return 0
 	}
 	if k.isFixed {
 		hash := fnv.New64a()
 		fmt.Fprintln(hash, of.Number, text)
-		return max(order.ID(hash.Sum64()), 1)
+		return max(order.ID(hash.Sum64()), firstHashed)
 	}
 	type scoped struct {
 		stream int
 		text   string
 	}
-	return max(order.ID(maphash.Comparable(k.seed, scoped{of.Number, text})), 1)
+	return max(order.ID(maphash.Comparable(k.seed, scoped{of.Number, text})), firstHashed)
 }
 
 // IDsOf returns the key of each record, or nil if their stream keeps no order by key.

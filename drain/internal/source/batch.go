@@ -93,7 +93,7 @@ func (b *Batch) separateLate(c *Config) {
 func (b *Batch) WithoutKey() (n uint64) {
 	for _, part := range b.Parts {
 		for _, key := range part.Keys {
-			if key == 0 {
+			if route.IsMissing(key) {
 				n++
 			}
 		}

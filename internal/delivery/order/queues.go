@@ -8,7 +8,7 @@ import (
 )
 
 // ID stands for one value of a Field key. It is a hash, and two values that collide merely share their order. The
-// zero ID is for records without the field.
+// zero ID is for records without the field, unless their Patience is Unlimited: then they share a key.
 type ID uint64
 
 // Position is a record's place in its shard.

@@ -17,7 +17,7 @@ type OrderKeys struct {
 	Worst []StuckKey `json:"worst,omitempty"`
 	// Longest lists up to 20 keys with the longest queues. Only the admin socket shows the keys themselves.
 	Longest []KeyQueue `json:"longest,omitempty"`
-	// WithoutKey counts the records since startup whose key was missing or unreadable. They keep no order.
+	// WithoutKey counts the records since startup whose key was missing or unreadable.
 	WithoutKey uint64 `json:"without_key"`
 	// UnqueuedDelaySeconds is the longest time from storing to delivery of the records without an earlier one of their
 	// key, if any were delivered in the last 10 to 20 s.

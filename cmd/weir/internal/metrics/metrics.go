@@ -189,7 +189,7 @@ var sinkSeries = []seriesDef{
 	},
 	{"weir_stuck_keys", "Order keys whose first record has failed, so that their later records wait.", nil},
 	{"weir_longest_key_queue_records", "Undelivered records of the order key with the longest queue.", nil},
-	{"weir_records_without_key_total", "Records whose order key was missing or unreadable. They keep no order.", nil},
+	{"weir_records_without_key_total", "Records whose order key was missing or unreadable.", nil},
 	{
 		"weir_fresh_delay_seconds",
 		"Age of the oldest new record that drain.fresh_first sends before the backlog. Otherwise the backlog's age.", nil,
