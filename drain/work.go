@@ -49,7 +49,7 @@ func (d *Drain) workOnLetters() stages.Work {
 
 // workOf describes a worker for which records wait.
 func (d *Drain) workOf(w *worker) stages.Work {
-	work := stages.Work{Waiting: true, Explained: w.Paused(d.sender)}
+	work := stages.Work{Waiting: true, Explained: d.sender.Paused()}
 	sleeps, _ := w.Activity.Sleeps()
 	w.meter.update(func(st *ShardStats) {
 		work.Finished = st.Batches + st.Delivered + st.DeadLettered + st.Expired + st.Discarded + st.Skipped

@@ -12,14 +12,10 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// This file has all that a caller may ask of the accounts, or tell them. Only the engine counts deliveries, and moves
-// records between sinks.
+// This file has all that a caller may ask of the accounts, or tell them. Only the engine counts deliveries.
 
 // Undelivered returns what the sink has yet to get, from the WAL and from its DLQ. It does no I/O.
 func (d *Delivery) Undelivered() account.Undelivered { return d.account.Undelivered() }
-
-// Undelivered returns what is left in the DLQ of a removed sink. It does no I/O.
-func (q RemovedQueue) Undelivered() account.Undelivered { return account.OfRemoved(q.Letters) }
 
 // Balance returns the sink's balance and its losses. The records in unreadable count as waiting.
 func (d *Delivery) Balance(unreadable []segfile.Damage) (account.Balance, account.Losses) {

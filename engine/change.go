@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/engine/fanout"
 	"github.com/weir-agent/weir/engine/sinkplan"
@@ -28,23 +29,25 @@ import (
 var errNoRoomToRename = errors.New("no room for the cursor of a renamed sink")
 
 // changeSinks makes and applies the plan. weir must start on a full disk, even if it then cannot carry out a rename.
-func (e *Engine) changeSinks(stored sinkplan.Stored, configured []sinkplan.Configured) (sinkplan.Plan, error) {
-	plan := sinkplan.Make(stored, configured)
+func (e *Engine) changeSinks(stored sinkplan.Stored, configured []sinkplan.Configured, routes sinkplan.Routes,
+) (sinkplan.Plan, error) {
+	plan := sinkplan.Make(stored, configured, routes)
 	err := e.applyPlan(&plan)
 	if !errors.Is(err, errNoRoomToRename) {
 		return plan, err
 	}
 	e.opts.Unlimited.Warn("the disk is too full to carry a sink over to its new name; it counts as removed and added, "+
-		"so it may get some records again", "error", err)
+		"so its records stay under the old name", "error", err)
 	stored.IsFull = true
-	plan = sinkplan.Make(stored, configured)
+	plan = sinkplan.Make(stored, configured, routes)
 	err = e.applyPlan(&plan)
 	return plan, err
 }
 
-// applyPlan ends with the named cursors open. No account is open yet.
+// applyPlan runs before any cursor or account is open.
 func (e *Engine) applyPlan(plan *sinkplan.Plan) error {
 	e.roster = plan.Roster
+	e.latestRoster = plan.Roster
 	if plan.ChangesNothing {
 		return nil
 	}
@@ -56,14 +59,10 @@ func (e *Engine) applyPlan(plan *sinkplan.Plan) error {
 	e.storeRoster(plan.Roster)
 	for i := range plan.Sinks {
 		s := &plan.Sinks[i]
-		if s.TakesTargetOf != "" {
-			e.opts.Unlimited.Warn("a sink now has the target of another, but not its waiting records; that endpoint can "+
-				"miss records, and get others again", "sink", s.Name, "target_of", s.TakesTargetOf)
-		}
-		err := e.leaveLog(s)
+		err := e.leaveLog(s.Was, s.LeavesLog)
 		switch {
 		case s.Origin != sinkplan.Renamed:
-			e.warnIfNotContinued(plan, s, err)
+			e.warnIfNotContinued(s.Name, err)
 		case deadletter.IsNoSpace(err):
 			return fmt.Errorf("%w: %w", errNoRoomToRename, err)
 		case err != nil:
@@ -81,7 +80,11 @@ func (e *Engine) applyPlan(plan *sinkplan.Plan) error {
 		e.opts.Unlimited.Info("a sink was renamed; it keeps its cursor, balance and dead letters", "sink", s.Name,
 			"was", s.Was)
 	}
-	e.openConsumers(plan)
+	for _, r := range plan.Removed {
+		if r.HasCursor() {
+			e.warnIfNotContinued(r.Name, e.leaveLog(r.Name, r.LeavesLog))
+		}
+	}
 	return nil
 }
 
@@ -96,8 +99,24 @@ func (e *Engine) storeRoster(roster sinkplan.Roster) {
 	}
 }
 
-// SetTargets stores a new Sink.Target for each sink, by its name, as after a reload. Calls must not overlap.
-func (e *Engine) SetTargets(targets map[string]string) { e.storeRoster(e.roster.WithTargets(targets)) }
+func (e *Engine) changeRoster(change func(sinkplan.Roster) sinkplan.Roster) {
+	e.changingRoster.Lock()
+	defer e.changingRoster.Unlock()
+	e.latestRoster = change(e.latestRoster)
+	e.storeRoster(e.latestRoster)
+}
+
+// SetTraits stores new Sink.Traits for each sink, by its name, as after a reload. Sinks that have swapped their names
+// keep those that are stored.
+func (e *Engine) SetTraits(traits map[string]sinkplan.Traits) {
+	traits = maps.Clone(traits)
+	for _, d := range e.Deliveries {
+		if d.plan.HasIdentityOf != "" {
+			delete(traits, d.Name)
+		}
+	}
+	e.changeRoster(func(roster sinkplan.Roster) sinkplan.Roster { return roster.WithTraits(traits) })
+}
 
 // PresentName returns the name of the sink that was once called name, or else name. It does no I/O.
 func (e *Engine) PresentName(name string) string {
@@ -112,8 +131,8 @@ func (e *Engine) PresentName(name string) string {
 func (e *Engine) FormerNames(sink string) []string { return e.roster.Find(sink).FormerNames }
 
 // leaveLog gives a sink named cursors that continue those of the log.
-func (e *Engine) leaveLog(s *sinkplan.Sink) error {
-	for _, number := range s.LeavesLog {
+func (e *Engine) leaveLog(sink string, shards []int) error {
+	for _, number := range shards {
 		if number >= len(e.wal.Shards()) {
 			continue
 		}
@@ -124,7 +143,7 @@ func (e *Engine) leaveLog(s *sinkplan.Sink) error {
 			Lineage: shard.Lineage(),
 		}
 		cursor = cursor.Reroute(record.SourceSet{}, next) // a named cursor lists its sources, and it had all of them
-		name := datadir.CursorFile(s.Was, number)
+		name := datadir.CursorFile(sink, number)
 		if err := vfs.RemoveAny(e.data, name); err != nil { // a crash can have left one without its tally
 			return err
 		}
@@ -141,13 +160,35 @@ func (e *Engine) leaveLog(s *sinkplan.Sink) error {
 
 // warnIfNotContinued lets a start go on without a sink's new cursor, which takes some space. The sink keeps its DLQ,
 // and begins at the log's cursor.
-func (e *Engine) warnIfNotContinued(plan *sinkplan.Plan, s *sinkplan.Sink, err error) {
-	if err == nil {
-		return
+func (e *Engine) warnIfNotContinued(sink string, err error) {
+	if err != nil {
+		e.opts.Unlimited.Warn("cannot give a sink its own cursor; it may get some records again, and begin a new balance",
+			"sink", sink, "error", err)
 	}
-	e.opts.Unlimited.Warn("cannot give a sink its own cursor; it may get some records again, and begin a new balance",
-		"sink", s.Name, "error", err)
-	plan.Removed[s.Name] = s.Former // so that its losses are still reported
+}
+
+// giveUpDeselected counts the waiting records of the sources that a sink no longer takes. It stores the count before the
+// cursor loses those sources, so a crash can count a record twice, but never hides a loss. It returns the counts that it
+// could not store, by the name of their sink.
+func (e *Engine) giveUpDeselected(plan *sinkplan.Plan) map[string]account.Deselected {
+	if !slices.ContainsFunc(plan.Sinks, func(s sinkplan.Sink) bool { return !s.Loses.IsEmpty() }) {
+		return nil
+	}
+	effects, _ := plan.Effects(e.data, e.opts.WAL.Codec) // what cannot be read counts too, and the WAL reports it
+	unstored := map[string]account.Deselected{}
+	for _, s := range plan.Sinks {
+		lost := account.Deselected{Records: effects[s.Name].Loses, HasUncounted: effects[s.Name].HasUncounted}
+		if lost.Records == 0 {
+			continue
+		}
+		e.opts.Unlimited.Warn("a sink no longer selects a source, and gives up its waiting records", "sink", s.Name,
+			"records", lost.Records)
+		file := cursorfile.New(e.data, datadir.CursorFile(s.Name, 0), e.wal.Instance(), 0)
+		if errors.Join(lost.Store(&file), file.Close()) != nil {
+			unstored[s.Name] = lost
+		}
+	}
+	return unstored
 }
 
 // endAccountOfLog removes the tally and the finished ranges from a cursor that now only follows the named cursors.
@@ -219,7 +260,7 @@ func (e *Engine) removeEmptyQueue(dir string) error {
 	return e.data.Remove(dir)
 }
 
-// openConsumers opens the named cursors, and removes those of the sinks that are gone.
+// openConsumers opens the named cursors that the plan has, and removes the others.
 func (e *Engine) openConsumers(plan *sinkplan.Plan) {
 	sources := map[string]record.SourceSet{}
 	for _, s := range plan.Sinks {
@@ -227,19 +268,26 @@ func (e *Engine) openConsumers(plan *sinkplan.Plan) {
 			sources[s.Name] = s.Sources
 		}
 	}
-	e.consumers = e.openFanout(sources)
-	for _, r := range e.consumers.Removed() {
-		e.opts.Unlimited.Warn("a sink was removed from the configuration; its backlog goes to the sinks that take its "+
-			"sources", "sink", r.Name, "records", r.Records)
+	for _, r := range plan.Removed {
+		if r.HasCursor() {
+			sources[r.Name] = r.Sources.Set()
+		}
 	}
+	e.consumers = e.openFanout(sources, func(name string, shard int, end wab.Position) wab.Position {
+		if slices.ContainsFunc(plan.Removed, func(r sinkplan.Removed) bool { return r.Name == name }) {
+			return wab.Position{} // its cursor is lost, so any record may wait for it
+		}
+		return plan.JoinAt(shard, end)
+	})
 	if only := &plan.Sinks[0]; only.ReturnsToLog {
 		e.returnToLog(only)
 	}
 }
 
-func (e *Engine) openFanout(sources map[string]record.SourceSet) *fanout.Group {
+func (e *Engine) openFanout(sources map[string]record.SourceSet, joinAt func(string, int, wab.Position) wab.Position,
+) *fanout.Group {
 	o := fanout.Options{
-		FS: e.data, Log: e.wal, Names: slices.Sorted(maps.Keys(sources)), Sources: sources,
+		FS: e.data, Log: e.wal, Names: slices.Sorted(maps.Keys(sources)), Sources: sources, JoinAt: joinAt,
 		Failed: func(name string, shard int, err error) {
 			e.opts.Log.Warn("cannot read or store a sink's cursor; more records may be redelivered after a restart",
 				"sink", name, "shard", shard, "error", err)
@@ -270,22 +318,17 @@ func (e *Engine) returnToLog(only *sinkplan.Sink) {
 		named.ConfirmWithNote(at, marks, named.Finished(), cursorfile.Note{})
 	}
 	_ = e.consumers.Close() // it stores the cursors, and reports its failures
-	e.consumers = e.openFanout(nil)
+	e.consumers = e.openFanout(nil, nil)
 }
 
-// closeRemovedAccounts ends the accounts of the sinks that are gone. The first sink keeps reporting their losses.
-func (e *Engine) closeRemovedAccounts(plan *sinkplan.Plan) {
-	first := e.Deliveries[0].account
-	for _, name := range slices.Sorted(maps.Keys(plan.Removed)) {
-		for _, shard := range slices.Sorted(maps.Keys(plan.Removed[name])) {
-			first.TakeOver(plan.Removed[name][shard])
-		}
-		_ = first.Store() // the WAL reports the failure
-	}
+// endAccountsOfLog removes the tallies from the log's cursors if no sink delivers from those. Such a tally is left only if
+// its sink could not get a cursor of its own, so the first sink keeps reporting its losses.
+func (e *Engine) endAccountsOfLog(plan *sinkplan.Plan) {
 	if plan.Sinks[0].Cursor == datadir.LogCursor {
 		return
 	}
-	for _, shard := range e.wal.Shards() {
-		_ = endAccountOfLog(shard) // likewise
+	for number, shard := range e.wal.Shards() {
+		e.Deliveries[0].account.TakeOver(sinkplan.Cursors{number: {Note: shard.Note()}})
+		_ = endAccountOfLog(shard) // the WAL reports the failure
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/drain"
@@ -18,6 +17,7 @@ import (
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // ErrDrainLost means that a drain has stopped, and cannot be restarted.
@@ -37,15 +37,13 @@ type Delivery struct {
 	restarts chan restart
 	stopped  chan struct{} // closed when run returns
 
-	holdsLog atomic.Bool // the drain may deliver only from the DLQ
-
 	listingDrops sync.Mutex // held during NoteDropping
 
 	mu     sync.Mutex // never held during I/O
 	state  State
-	paused bool            // by the caller
-	before drain.Stats     // totals of the drains that were replaced
-	holds  map[string]hold // by the sink whose records it awaits
+	paused bool        // by the caller
+	before drain.Stats // totals of the drains that were replaced
+	hold   string      // see Hold
 }
 
 // State has the parts of a Delivery that change.
@@ -53,7 +51,7 @@ type State struct {
 	Sink        sinks.Sink
 	Order       *order.Plan
 	TryingSince time.Time // since Run or the last pause; a restart does not end an outage
-	// FoundSpilled has, by shard, the spilled records that were there at the start or came from another sink.
+	// FoundSpilled has, by shard, the spilled records that were there at the start.
 	FoundSpilled []uint64
 
 	drain   *drain.Drain
@@ -73,7 +71,6 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 	d.outages = observe.NewOutages(unlimited, func(shard int) string { return observe.LastError(d.Stats(), shard) })
 	d.restarts = make(chan restart)
 	d.stopped = make(chan struct{})
-	d.holds = map[string]hold{}
 	left := d.account.Undelivered()
 	for shard := range d.account.Shards() {
 		d.state.FoundSpilled = append(d.state.FoundSpilled, uint64(left.Backlog(shard).Spilled))
@@ -87,7 +84,7 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 
 // replace makes a new drain, while none runs. It owns fresh, which is nil to keep the sink.
 func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
-	o.SourceSet = d.spec.Sources
+	o.SourceSet = d.plan.Sources
 	o.Observer = observe.Drain(d.Log, d.outages, d.account)
 	o.Host = d.spec.Host
 	d.mu.Lock()
@@ -170,6 +167,9 @@ func (d *Delivery) Restart(fresh sinks.Sink, o *drain.Options) error {
 	}
 }
 
+// Sources returns the sources that the sink takes in this run.
+func (d *Delivery) Sources() record.SourceSet { return d.plan.Sources }
+
 // State returns the present state. It does no I/O.
 func (d *Delivery) State() State {
 	d.mu.Lock()
@@ -197,12 +197,7 @@ func (d *Delivery) IsPaused() bool {
 }
 
 func (d *Delivery) isPausedLocked() bool {
-	for _, h := range d.holds {
-		if !h.sendsLetters {
-			return true
-		}
-	}
-	return d.paused || d.spec.Held
+	return d.paused || d.spec.Held || d.hold != ""
 }
 
 // changePause calls change with the lock held, and then pauses or resumes the drain.
@@ -211,10 +206,8 @@ func (d *Delivery) changePause(change func()) {
 	defer d.mu.Unlock()
 	wasPaused := d.isPausedLocked()
 	change()
-	heldLog := d.holdsLog.Swap(len(d.holds) > 0)
-	endsHold := heldLog && len(d.holds) == 0
 	switch isPaused := d.isPausedLocked(); {
-	case isPaused == wasPaused && !endsHold:
+	case isPaused == wasPaused:
 	case isPaused:
 		d.state.drain.Pause()
 	default:

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +26,7 @@ import (
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -43,6 +43,8 @@ type Options struct {
 	// Sinks returns at least one sink. It may read and write the directory, which is locked by then, and call the
 	// engine's methods in wal.go.
 	Sinks func(*Engine) ([]Sink, error)
+	// Routes, unless it is nil, is called after Sinks.
+	Routes func() sinkplan.Routes
 	// LimitsChanged, unless it is nil, is called whenever the WAL may have a new size limit.
 	LimitsChanged func()
 	Thresholds    *threshold.Set // nil, except in tests
@@ -53,15 +55,14 @@ type Options struct {
 
 // Sink describes a destination.
 type Sink struct {
-	Name    string
-	Cursor  string // its name, or datadir.LogCursor if it is the only sink; the plan may choose the other
-	Sources record.SourceSet
+	Name   string
+	Cursor string // its name, or datadir.LogCursor if it is the only sink; the plan may choose the other
+	// Traits, Selects and Keeps are as in sinkplan.Configured.
+	Traits  sinkplan.Traits
+	Selects record.SourceSet
+	Keeps   tally.SourceBits
 	Held    bool  // it stays paused, and the former sinks keep their records
 	Labels  []any // for its log output
-	// Target and OrderKey are as in sinkplan.Configured.
-	Target, OrderKey string
-	// BacklogLimit, unless it is nil, returns the size at which the sink's backlog refuses pushes or drops records, or 0.
-	BacklogLimit func() int64
 	// Open returns the sink, which the engine then owns. The engine sets SourceSet and Observer in the options.
 	Open func(*Delivery) (sinks.Sink, drain.Options, error)
 	// Host goes to each drain of the sink. The engine sets its Copies, Thresholds and Turns.
@@ -70,8 +71,9 @@ type Sink struct {
 
 // Engine is an open data directory. It is safe for concurrent use, and its exported fields do not change.
 type Engine struct {
-	Deliveries []*Delivery   // in the order of Options.Sinks
-	Watch      *stages.Watch // finds stalls during Run; the caller adds its sources
+	Deliveries []*Delivery    // in the order of Options.Sinks
+	Removed    []*RemovedSink // those that had something left at Open
+	Watch      *stages.Watch  // finds stalls during Run; the caller adds its sources
 
 	data      watchedFS
 	wal       *wab.Log
@@ -79,15 +81,16 @@ type Engine struct {
 	consumers *fanout.Group // the cursors other than the WAL's own
 	damage    account.Damage
 	tracker   tracking.Tracker
-	isHeld    bool            // a sink is
+	isHeld    bool            // the only sink is, so the former sinks stay as they are
 	roster    sinkplan.Roster // as of Open
 
-	mu      sync.Mutex     // never held during I/O
-	removed []RemovedQueue // guarded by mu
+	changingRoster sync.Mutex      // held while the roster is stored
+	latestRoster   sinkplan.Roster // guarded by changingRoster
 
-	migrating  sync.Mutex // held while records go from one DLQ to another, or a DLQ is read again
-	unread     unreadQueues
-	unmigrated error
+	rereading sync.Mutex // held while a DLQ is read again
+	// locked has the DLQs that need missing keys, by their sinks, until lockedUntil. Open owns it, and then awaitKeys.
+	locked      map[string]lockedQueue
+	lockedUntil time.Time
 
 	limiting sync.Mutex // calls of wab.Log.SetLimits must not overlap
 	maxBytes int64      // guarded by limiting
@@ -106,17 +109,14 @@ type Engine struct {
 //  1. Read the cursors, before recovery moves them.
 //  2. Lock the directory, and recover the WAL.
 //  3. Ask for the sinks, make the plan for them, and give each the cursor and the DLQ that it continues.
-//  4. Open each sink's DLQ, account and drain.
-//  5. End the accounts of the sinks that are gone.
-//  6. Migrate records between the DLQs. They are older than those in the WAL, so no drain runs yet.
-//  7. Backfill the sinks that keep an order, and hold those that still lack earlier records.
+//  4. Count what the sinks give up of the sources that they lose.
+//  5. Open each sink's DLQ, account and drain.
+//  6. Open the removed sinks, and end those for which nothing waits.
 func Open(data vfs.FS, o Options) (*Engine, error) {
 	e := &Engine{Watch: new(stages.Watch), opts: o, reclaims: make(chan struct{}, 1), done: make(chan struct{})}
 	e.data = watchDisk(data, e.Watch)
-	e.unread = unreadQueues{
-		unopened: map[string]error{}, locked: map[string]lockedQueue{},
-		deadline: time.Now().Add(cmp.Or(o.WAL.ReadTimeout, wab.Defaults().ReadTimeout)),
-	}
+	e.locked = map[string]lockedQueue{}
+	e.lockedUntil = time.Now().Add(cmp.Or(o.WAL.ReadTimeout, wab.Defaults().ReadTimeout))
 	stored := readCursors(data)
 	if err := e.openWAL(); err != nil {
 		return nil, err
@@ -168,20 +168,28 @@ func (e *Engine) openSinks(stored sinkplan.Stored) error {
 	if err != nil {
 		return err
 	}
-	e.isHeld = slices.ContainsFunc(all, func(s Sink) bool { return s.Held })
 	if err := stored.ReadNames(e.data); err != nil {
 		return err
 	}
 	var configured []sinkplan.Configured
 	for _, s := range all {
 		configured = append(configured, sinkplan.Configured{
-			Name: s.Name, IsOnly: s.Cursor == datadir.LogCursor, Sources: s.Sources, Target: s.Target,
-			OrderKey: s.OrderKey, IsHeld: s.Held,
+			Name: s.Name, Traits: s.Traits, IsOnly: s.Cursor == datadir.LogCursor, Selects: s.Selects, Keeps: s.Keeps,
+			IsHeld: s.Held,
 		})
 	}
-	plan, err := e.changeSinks(stored, configured)
+	var routes sinkplan.Routes
+	if e.opts.Routes != nil {
+		routes = e.opts.Routes()
+	}
+	plan, err := e.changeSinks(stored, configured, routes)
 	if err != nil {
 		return err
+	}
+	e.isHeld = plan.ChangesNothing
+	unstored := e.giveUpDeselected(&plan)
+	if !e.isHeld {
+		e.openConsumers(&plan)
 	}
 	reports, _ := quarantine.List(e.data) // the WAL has just read them
 	e.damage.Recall(reports)
@@ -189,12 +197,19 @@ func (e *Engine) openSinks(stored sinkplan.Stored) error {
 		if err := e.openDelivery(s, plan.Sinks[i], &stored); err != nil {
 			return err
 		}
+		if lost, ok := unstored[s.Name]; ok {
+			e.Deliveries[i].account.CountDeselected(lost)
+		}
+	}
+	for _, removed := range plan.Removed {
+		if err := e.openRemoved(removed, plan.Routes.Copies, &stored); err != nil {
+			return err
+		}
 	}
 	e.damage.Started()
-	e.closeRemovedAccounts(&plan)
-	e.migrateRerouted()
-	e.openRemoved(plan.RemovedQueues)
-	e.updateHolds(context.Background())
+	e.forgetEmpty()
+	e.endAccountsOfLog(&plan)
+	e.updateHolds()
 	return nil
 }
 
@@ -203,26 +218,33 @@ func (e *Engine) openDelivery(s Sink, plan sinkplan.Sink, stored *sinkplan.Store
 	if err != nil {
 		return err
 	}
-	copies := e.tracker.AddSink(s.Sources, queue.Letters)
-	o := account.Options{
-		Data: e.data, Codec: e.opts.WAL.Codec, Log: e.wal, Damage: &e.damage, Sources: s.Sources, Letters: queue.Letters,
-		Former: plan.Former, FormerIsPartial: stored.IsPartial, Runs: stored.Runs(),
-		Counted: copies.Counted, Thresholds: e.opts.Thresholds,
-	}
-	for i, shard := range e.wal.Shards() {
-		o.Cursors = append(o.Cursors, shard)
-		if plan.Cursor != datadir.LogCursor {
-			o.Cursors[i] = e.consumers.Consumers(plan.Cursor)[i]
-		}
-	}
+	copies := e.tracker.AddSink(plan.Sources, queue.Letters)
+	o := e.accountOptions(queue, plan.Cursor, plan.Sources, plan.Former, stored)
+	o.Counted = copies.Counted
 	s.Host.Thresholds = e.opts.Thresholds
 	s.Host.Turns = e.opts.Turns
 	s.Host.Copies = copies
 	d := &Delivery{Queue: queue, account: account.Open(o), Log: e.opts.Log.With(s.Labels...), spec: s, plan: plan}
 	d.copies = copies
-	d.spec.Host.HoldsLog = d.holdsLog.Load
 	e.Deliveries = append(e.Deliveries, d)
 	return d.open(e.opts.Unlimited.With(s.Labels...))
+}
+
+// accountOptions describes a sink that uses the cursor of that name.
+func (e *Engine) accountOptions(queue Queue, cursor string, sources record.SourceSet, former sinkplan.Cursors,
+	stored *sinkplan.Stored,
+) account.Options {
+	o := account.Options{
+		Data: e.data, Codec: e.opts.WAL.Codec, Log: e.wal, Damage: &e.damage, Sources: sources, Letters: queue.Letters,
+		Former: former, FormerIsPartial: stored.IsPartial, Runs: stored.Runs(),
+	}
+	for i, shard := range e.wal.Shards() {
+		o.Cursors = append(o.Cursors, shard)
+		if cursor != datadir.LogCursor {
+			o.Cursors[i] = e.consumers.Consumers(cursor)[i]
+		}
+	}
+	return o
 }
 
 // Run delivers records and maintains the directory until ctx is done, or until a drain fails with ErrDrainLost. It
@@ -252,6 +274,9 @@ func (e *Engine) Close() (err error) {
 		err = errors.Join(err, d.Letters.Close())
 		d.account.Close()
 	}
+	for _, r := range e.Removed {
+		err = errors.Join(err, e.closeRemoved(r))
+	}
 	if e.consumers != nil {
 		err = errors.Join(err, e.consumers.Close())
 	}
@@ -260,9 +285,6 @@ func (e *Engine) Close() (err error) {
 		if sink := d.State().Sink; sink != nil {
 			err = errors.Join(err, sink.Close())
 		}
-	}
-	for _, q := range e.Removed() {
-		err = errors.Join(err, q.Letters.Close())
 	}
 	return err
 }

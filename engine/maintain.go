@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -33,17 +34,12 @@ func (e *Engine) maintain(ctx context.Context, own turn.Turn) {
 	wg.Go(func() { e.logStalls(ctx) }) // this and the outages only write log output, so they need no turns
 	for _, d := range e.Deliveries {
 		wg.Go(func() { d.outages.Run(ctx) })
-		start(d.scanBacklog)
+		start(d.watchBacklog)
 	}
-	forward := func(from Queue) {
-		if !e.isHeld {
-			start(func(ctx context.Context, own turn.Turn) { e.forward(ctx, own, from) })
-		}
+	for _, r := range e.Removed {
+		start(func(ctx context.Context, own turn.Turn) { e.watchRemoved(ctx, own, r) })
 	}
-	for _, from := range e.Removed() {
-		forward(from.Queue)
-	}
-	e.retryUnread(ctx, own, forward)
+	e.awaitKeys(ctx, own)
 	wg.Wait()
 }
 
@@ -69,45 +65,44 @@ func (e *Engine) compactQueues(ctx context.Context, own turn.Turn) {
 func (e *Engine) reportLoss(q Queue, records int64) {
 	e.opts.Unlimited.Error("records in the dead-letter queue were damaged or removed; check the disk",
 		"sink", q.Name, "records", records)
-	for _, d := range e.Deliveries {
-		if d.Name == q.Name {
-			_ = d.account.StoreLostLetters() // the WAL reports the failure
-			return
-		}
+	if d := e.deliveryOf(q.Name); d != nil {
+		_ = d.account.StoreLostLetters() // the WAL reports the failure
+		return
 	}
-	first := e.Deliveries[0].account // a removed sink has no account
+	first := e.Deliveries[0].account
+	if a := e.accountOf(q.Name); a != nil {
+		a.PassLosses(first)
+		return
+	}
 	first.Count(tally.OfFormerSinks, uint64(records))
 	_ = first.Store() // likewise
 }
 
-// scanBacklog has the backlog counted whenever that is needed.
-func (d *Delivery) scanBacklog(ctx context.Context, own turn.Turn) {
+// watchBacklog has the backlog counted whenever that is needed.
+func (d *Delivery) watchBacklog(ctx context.Context, own turn.Turn) {
 	for ctx.Err() == nil {
-		begun := time.Now()
-		if err := d.account.ScanBacklog(ctx); err != nil {
-			d.Log.Debug("cannot count the backlog; retrying", "error", err)
-		}
-		own.Sleep(ctx, beat.Delay(readShare*time.Since(begun)))
+		own.Sleep(ctx, beat.Delay(scanBacklog(ctx, d.account, d.Log)))
 	}
+}
+
+// scanBacklog returns the least pause before the next scan.
+func scanBacklog(ctx context.Context, a *account.Account, log *slog.Logger) time.Duration {
+	begun := time.Now()
+	if err := a.ScanBacklog(ctx); err != nil {
+		log.Debug("cannot count the backlog; retrying", "error", err)
+	}
+	return readShare * time.Since(begun)
 }
 
 // watchQuarantine delivers skipped records that have become readable. It reads the quarantine at the start, after
 // Reclaim, and whenever its files change.
 func (e *Engine) watchQuarantine(ctx context.Context, own turn.Turn) {
-	var recipients []account.Recipient
-	for _, d := range e.Deliveries {
-		isKeyed := func() bool { return d.State().Order.Keyed() }
-		reread := func() error { return e.reread(d.Queue) }
-		recipients = append(recipients, account.Recipient{
-			Account: d.account, Keyed: isKeyed, Reread: reread, Log: d.Log, Turn: own,
-		})
-	}
 	for seen := uint64(0); ctx.Err() == nil; {
 		begun := time.Now()
 		files, _ := e.data.ReadDir(quarantine.Dir) // account.Reclaim reports the error
 		if now := datadir.Fingerprint(files); now != seen {
 			seen = now
-			account.Reclaim(ctx, e.data, e.opts.WAL.Codec, e.opts.Log, recipients)
+			account.Reclaim(ctx, e.data, e.opts.WAL.Codec, e.opts.Log, e.recipients(own))
 			e.hasReclaimed.Store(true)
 		}
 		select {
@@ -118,6 +113,23 @@ func (e *Engine) watchQuarantine(ctx context.Context, own turn.Turn) {
 		}
 		own.Wait()
 	}
+}
+
+// recipients returns the sinks that have a cursor, including the removed ones.
+func (e *Engine) recipients(own turn.Turn) (all []account.Recipient) {
+	for _, q := range e.Queues() {
+		to := account.Recipient{Account: e.accountOf(q.Name), Log: e.opts.Log, Turn: own}
+		to.Reread = func() error { return e.reread(q) }
+		to.Keyed = func() bool { return false }
+		if d := e.deliveryOf(q.Name); d != nil {
+			to.Keyed = func() bool { return d.State().Order.Keyed() }
+			to.Log = d.Log
+		}
+		if to.Account != nil {
+			all = append(all, to)
+		}
+	}
+	return all
 }
 
 // Reclaim has the quarantine read again, because the cause of a skip may have been repaired.
@@ -141,14 +153,16 @@ func (e *Engine) RereadQueues() {
 }
 
 func (e *Engine) reread(q Queue) (err error) {
-	e.migrating.Lock()
-	defer e.migrating.Unlock()
+	e.rereading.Lock()
+	defer e.rereading.Unlock()
 	read := func() { err = q.Letters.Reread(context.Background()) }
-	if d := e.deliveryOf(q.Name); d != nil {
-		d.account.Unlock(read)
-		d.copies.LettersChanged()
+	if a := e.accountOf(q.Name); a != nil {
+		a.Unlock(read)
 	} else {
 		read()
+	}
+	if d := e.deliveryOf(q.Name); d != nil {
+		d.copies.LettersChanged()
 	}
 	return err
 }

@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"path"
 	"path/filepath"
-	"slices"
 
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -22,16 +22,6 @@ type Queue struct {
 	Letters *deadletter.Store
 }
 
-// RemovedQueue is the DLQ of a sink that is gone.
-type RemovedQueue struct{ Queue }
-
-// Removed returns the DLQs of the sinks that are gone. Run adds those that Open could not read.
-func (e *Engine) Removed() []RemovedQueue {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return slices.Clone(e.removed)
-}
-
 // deliveryOf returns nil for a removed sink.
 func (e *Engine) deliveryOf(sink string) *Delivery {
 	for _, d := range e.Deliveries {
@@ -42,10 +32,20 @@ func (e *Engine) deliveryOf(sink string) *Delivery {
 	return nil
 }
 
+// accountOf returns nil for a removed sink that has no cursor.
+func (e *Engine) accountOf(sink string) *account.Account {
+	for _, r := range e.Removed {
+		if r.Name == sink {
+			return r.account.Load()
+		}
+	}
+	return e.deliveryOf(sink).account
+}
+
 // Queues returns the DLQs of all sinks, including the removed ones.
 func (e *Engine) Queues() (all []Queue) {
-	for _, q := range e.Removed() {
-		all = append(all, q.Queue)
+	for _, r := range e.Removed {
+		all = append(all, r.Queue)
 	}
 	for _, d := range e.Deliveries {
 		all = append(all, d.Queue)

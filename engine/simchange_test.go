@@ -7,12 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/internal/test/vfstest"
-	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -29,7 +27,9 @@ func aheadOfItsCursor(w *world) {
 func namedAndAhead(w *world, sources record.SourceSet) {
 	withOneSink(w)
 	first, second := w.endpoints[0], w.orderedEndpoint()
-	first.name = "first"
+	if sources.All() { // otherwise it is about to gain a source, and cannot be renamed at the same time
+		first.name = "first"
+	}
 	first.sources = sources
 	second.outage = unreachable
 	w.configure(first, second)
@@ -93,37 +93,10 @@ func TestASinkContinuesThroughEachKindOfChange(t *testing.T) {
 
 func TestAChangeOfSinksIsFinishedAfterAFaultAtEveryOperation(t *testing.T) {
 	testtier.Extended(t)
-	inParts := phase{"a copy in parts", copyInParts, func(w *world) {
-		startBriefly(w)
-		time.Sleep(2 * time.Second)
-	}}
 	failures := slices.Concat(powerCuts(), diskErrors())
-	for _, change := range append(changesOfSinks(), inParts) {
+	for _, change := range changesOfSinks() {
 		sweepPhase(t, change, testtier.Size(failures[:1], failures))
 	}
-}
-
-// A start may store a sink's new sources before their tally. If the tally then waited for the next save, a kill
-// meanwhile would make the sink forget what it has had, and copy another sink's spill of the same records.
-func TestASinkRemembersItsPastIfItIsKilledSoonAfterAChangeOfSources(t *testing.T) {
-	simulate(t, 0, func(w *world) {
-		withOneSink(w)
-		slow, quick := w.endpoints[0], w.orderedEndpoint()
-		w.configure(slow, quick)
-		stoppedWithSpill(w)
-		slow.outage = unreachable
-		quick.sources = record.SetOf(0, 1)
-		w.configure(slow, quick)
-		w.must(w.start())
-		time.Sleep(time.Millisecond)
-		ownLetters := w.engine.Deliveries[1].Letters.Stats().Letters
-		w.cutPower(vfstest.KeepAll)
-		w.must(w.start())
-		if copies := w.engine.Deliveries[1].Letters.Stats().Letters - ownLetters; copies > 0 {
-			w.t.Errorf("the sink has %d copies of records that it has delivered", copies)
-		}
-		w.settle()
-	})
 }
 
 // An operator may well change the sinks while the disk is full, and weir must then start, as it always has.
@@ -181,6 +154,9 @@ func TestASinkThatHasReturnedToTheLogKeepsItsBalanceIfItsNamedCursorComesBack(t 
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 1, func(w *world) {
 				changesOfSinks()[3].prepare(w)
+				w.must(w.start())
+				w.discardRemoved() // until then, the sink keeps its named cursor
+				w.must(w.stop())
 				for _, fault := range faults {
 					w.inject(fault)
 				}
@@ -214,109 +190,13 @@ func TestARenamedSinkKeepsItsDeadLettersAndAnswersToItsOldNames(t *testing.T) {
 			w.configure(p)
 			w.must(w.start())
 		}
-		if b := w.balanceOf(w.engine.Deliveries[0]); b.Dead != 1 || len(w.engine.Removed()) > 0 {
-			w.t.Errorf("the balance is %+v, and the removed sinks are %v", b, w.engine.Removed())
+		if b := w.balanceOf(w.engine.Deliveries[0]); b.Dead != 1 || len(w.engine.Removed) > 0 {
+			w.t.Errorf("the balance is %+v, and the removed sinks are %v", b, w.engine.Removed)
 		}
 		for name, want := range map[string]string{datadir.DefaultSink: "third", "second": "third", "other": "other"} {
 			if got := w.engine.PresentName(name); got != want {
 				w.t.Errorf("%s is now %s, want %s", name, got, want)
 			}
-		}
-		w.settle()
-	})
-}
-
-func TestARequeuedLetterOfARemovedSinkRewindsNoSinkWithAnOrder(t *testing.T) {
-	simulate(t, 1, func(w *world) {
-		broken, ordered := w.orderedEndpoint(), w.orderedEndpoint()
-		unordered := w.newEndpoint(drain.Options{}, sinks.Abilities{})
-		broken.refuses[0] = 400
-		w.configure(broken, ordered, unordered)
-		w.must(w.start())
-		for key := 2; w.letters(deadletter.Dead) == 0; key += 2 {
-			w.must(w.push(w.newEvents(0, 0, key)))
-			time.Sleep(10 * time.Second)
-		}
-		w.must(w.stop())
-		w.configure(ordered, unordered)
-		w.must(w.start())
-		for letter, err := range w.engine.Removed()[0].Letters.List() {
-			w.must(err)
-			if got := w.engine.Rewinds()(&letter); !slices.Equal(got, []string{ordered.name}) {
-				w.t.Errorf("the letter is kept from %v", got)
-			}
-		}
-		w.awaitIdle()
-		w.locked(func() {
-			if ordered.arrivals != ordered.firstTime || unordered.arrivals != unordered.firstTime+1 {
-				w.t.Errorf("the sinks have got %d and %d records again, want 0 and 1", ordered.arrivals-ordered.firstTime,
-					unordered.arrivals-unordered.firstTime)
-			}
-		})
-		w.settle()
-	})
-}
-
-// copyInParts adds a sink whose limit has room for about a third of the other sink's spill.
-func copyInParts(w *world) {
-	withSecondSink(w)
-	w.backlogLimit = 12 << 10
-}
-
-func TestACopyStaysWithinItsLimitsThroughRestarts(t *testing.T) {
-	for name, setLimit := range map[string]func(*world){
-		"of the backlog": func(*world) {},
-		"of the DLQ": func(w *world) {
-			w.backlogLimit = 0
-			w.queueBytes = 8 << 10
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, 1, func(w *world) {
-				copyInParts(w)
-				setLimit(w)
-				w.must(w.start())
-				spilled := w.engine.Deliveries[0].Undelivered().Letters(deadletter.Spilled)
-				for restarts := 0; w.engine.Deliveries[1].Hold() != ""; restarts++ {
-					added := w.engine.Deliveries[1]
-					copies := added.Undelivered().Letters(deadletter.Spilled)
-					if copies == spilled || w.engine.Deliveries[0].Hold() != "" || restarts == 100 {
-						w.t.Fatalf("after %d restarts, it has %d of %d letters: %s", restarts, copies, spilled, added.Hold())
-					}
-					if added.IsStuck() {
-						w.t.Fatalf("a resume would fail, although the sink delivers: %s", added.Hold())
-					}
-					time.Sleep(1300 * time.Millisecond)
-					w.must(w.stop())
-					w.must(w.start())
-				}
-				time.Sleep(time.Minute)
-				if !w.hasArrived(w.endpoints[1], w.events[29]) {
-					w.t.Error("the added sink lacks the end of the spill")
-				}
-				removeAllButLast(w) // the oracle notices if the migration repeats a copy
-				w.settle()
-			})
-		})
-	}
-}
-
-func TestACopyIsGivenUpBeforeItsSinkReachesTheLimit(t *testing.T) {
-	simulate(t, 1, func(w *world) {
-		copyInParts(w)
-		added := w.endpoints[1]
-		added.latency = 10 * time.Second
-		w.must(w.start())
-		d := w.engine.Deliveries[1]
-		for key := 100; d.Hold() != ""; key++ {
-			if backlog := d.Undelivered().LimitBytes(); backlog >= w.backlogLimit {
-				w.t.Fatalf("the sink is held with a backlog of %d bytes", backlog)
-			}
-			w.must(w.push(w.newEvents(0, key)))
-			time.Sleep(time.Second)
-		}
-		if w.hasArrived(added, w.events[29]) {
-			w.t.Error("the copy was complete, so the test shows nothing")
 		}
 		w.settle()
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
@@ -23,8 +24,6 @@ type event struct {
 	id      record.ID // zero unless it was acked
 	// mayBeLate means that the manual lets later records of its key pass it.
 	mayBeLate bool
-	// wasRequeued means that a DLQ has had it as a requeued letter, which a successor without an order gets again.
-	wasRequeued bool
 	// faultsBefore is the number of faults that had ended when it was pushed.
 	faultsBefore int
 	// copy is set if the relay has stored the event, as a copy of a row.
@@ -61,6 +60,7 @@ type endpoint struct {
 	name    string
 	target  string // stays when the sink is renamed
 	sources record.SourceSet
+	maySkip bool
 	options drain.Options
 	able    sinks.Abilities
 
@@ -74,12 +74,16 @@ type endpoint struct {
 	discardedUnread int64
 	fresh           []*event // that have first arrived in this period
 
-	tookSource [sourceCount]bool
-	arrived    map[int]bool
-	// lostSourceAt has, for each source, the number of events that were pushed before the sink last lost it.
-	lostSourceAt [sourceCount]int
-	newest       map[int]int // by key: the highest number that has arrived
-	latest       map[int]int // by key: the number that has arrived last
+	// names has every name that the sink has had.
+	names []string
+	// takes has the sources whose records the sink is to get, and tookSource those that it has ever selected.
+	takes, tookSource [sourceCount]bool
+	arrived           map[int]bool
+	// lostSourceAt has, for each source, the number of events that were pushed before the sink last lost it. regainedAt
+	// has that number from when it last got the source back.
+	lostSourceAt, regainedAt [sourceCount]int
+	newest                   map[int]int // by key: the highest number that has arrived
+	latest                   map[int]int // by key: the number that has arrived last
 
 	wasChecked bool // at an earlier idle moment
 
@@ -88,7 +92,13 @@ type endpoint struct {
 	pushed, acked       int64
 	copies              int64 // that the relay has stored; they have no ack, so a crash may lose them
 	arrivals, firstTime int64
-	repeatsByDesign     int64 // arrivals that isRepeatByDesign explains
+	repeatsByDesign     int64 // arrivals that isOfRegainedSource explains
+	// deselected bounds the records that the sink may have given up with a source.
+	deselected int64
+	// givenUpAtChange is what its stored tallies had counted as discarded when the sinks last changed.
+	givenUpAtChange int64
+	// discardedAsRemoved counts what an operator has discarded under a name that the sink no longer has.
+	discardedAsRemoved int64
 }
 
 func (p *endpoint) keepsOrder() bool { return p.options.OrderKey != "" || p.options.NeverOvertake }
@@ -149,4 +159,8 @@ func (c connection) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 func hasCrashed(disk *vfstest.Disk) bool {
 	_, _, err := disk.Space()
 	return errors.Is(err, vfstest.ErrCrashed)
+}
+
+func (p *endpoint) traits() sinkplan.Traits {
+	return sinkplan.Traits{Target: p.target, Selection: fmt.Sprint(p.sources), MaySkip: p.maySkip}
 }

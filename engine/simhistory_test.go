@@ -50,8 +50,6 @@ func scales() [threshold.Count]scale {
 		threshold.LettersAhead:     {"letters read ahead", 4, 40},
 		threshold.QueueFileBytes:   {"bytes in a DLQ file", 4 << 10, 32 << 10},
 		threshold.PageLetters:      {"letters in a page", 4, 30},
-		threshold.MigrationRecords: {"records in a migration", 4, 30},
-		threshold.MigrationBytes:   {"bytes in a migration", 1 << 10, 8 << 10},
 	}
 }
 
@@ -94,28 +92,24 @@ func TestEngineHistories(t *testing.T) {
 func TestHistoriesThatFoundABug(t *testing.T) {
 	testtier.Extended(t)
 	for name, seed := range map[string]uint64{
-		"damage at the end of a retired segment":             33942431,
-		"damage at the end of a segment without its footer":  1002446,
-		"a dead letter that needs a missing key":             33943373,
-		"damage to the DLQ after earlier damage":             1001719,
-		"records that move to another sink and back":         1001636,
-		"finished records in a segment that is unread":       1002040,
-		"the same with two shards":                           1011497,
-		"a span over a finished record that has a letter":    636754108,
-		"a failed read of a cursor as the sources change":    810852657,
-		"a stop cuts the first scan of a DLQ short":          7710100,
-		"a sink gains a source while its letters are locked": 936020896,
-		"a start fails halfway as the sources change":        787790266,
-		"a withdrawn letter follows the first of its key":    9100212,
-		"copies in a segment that the log has yet to read":   52,
-		"damage to letters, and a crash before a removal":    9200903,
-		"a parked record moves twice":                        9300268,
-		"a letter in doubt is requeued, and then moves":      9300403,
-		"a copy of a record that is dead at a removed sink":  9301128,
-		"a withdrawn copy is in the span of another":         7710526,
-		"a withdrawn copy is in both the WAL and the DLQ":    8810474,
-		"a removal of letters fails, but reaches the disk":   8812953,
-		"an added sink inherits a record from two others":    8813188,
+		"damage at the end of a retired segment":               33942431,
+		"damage at the end of a segment without its footer":    1002446,
+		"a sink loses only unused numbers while a key is gone": 9000193,
+		"a dead letter that needs a missing key":               33943373,
+		"damage to the DLQ after earlier damage":               1001719,
+		"finished records in a segment that is unread":         1002040,
+		"the same with two shards":                             1011497,
+		"a span over a finished record that has a letter":      636754108,
+		"a failed read of a cursor as the sources change":      810852657,
+		"a stop cuts the first scan of a DLQ short":            7710100,
+		"a sink gains a source while its letters are locked":   936020896,
+		"a start fails halfway as the sources change":          787790266,
+		"a withdrawn letter follows the first of its key":      9100212,
+		"copies in a segment that the log has yet to read":     52,
+		"damage to letters, and a crash before a removal":      9200903,
+		"a withdrawn copy is in the span of another":           7710526,
+		"a withdrawn copy is in both the WAL and the DLQ":      8810474,
+		"a removal of letters fails, but reaches the disk":     8812953,
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, order := range turntest.Orders(testtier.Size(1, 5)) { // a bug may depend on the order of goroutines
@@ -174,7 +168,6 @@ func (h *history) play() {
 
 // playGracefulChanges has no fault, so nothing excuses a duplicate or an inexact balance.
 func (h *history) playGracefulChanges() {
-	h.backlogLimit = oneOf[int64](h, 0, 0, 600<<10) // a large copy then needs several parts
 	if h.oneIn(3) {
 		h.toggleOutage()
 	}
@@ -227,6 +220,7 @@ func (h *history) drawEndpoint() *endpoint {
 		able.Stream = func(r *record.Record) sinks.Stream { return sinks.Stream{Key: fmt.Sprint(r.Source)} }
 	}
 	p := h.newEndpoint(o, able)
+	p.maySkip = h.more.IntN(8) == 0
 	p.latency = oneOf[time.Duration](h, 20, 150, 500) * time.Millisecond
 	return p
 }
@@ -373,10 +367,13 @@ func (h *history) toggleKeys() {
 }
 
 func (h *history) changeSinks() {
+	awaited := slices.DeleteFunc(slices.Clone(h.removed), func(p *endpoint) bool { return !h.isAwaited(p) })
 	h.whileStopped(func() {
 		next := slices.Clone(h.endpoints)
 		i := h.random.IntN(len(next))
 		switch {
+		case len(awaited) > 0 && h.oneIn(2):
+			next = []*endpoint{next[i], oneOf(h, awaited...)}
 		case h.oneIn(4):
 			next[i] = h.drawEndpoint()
 		case len(next) == 1:
@@ -385,13 +382,19 @@ func (h *history) changeSinks() {
 			next = slices.Delete(next, i, i+1)
 		}
 		all, first, second := record.SourceSet{}, record.SetOf(0), record.SetOf(1)
-		routes := oneOf(h, [][2]record.SourceSet{{all, all}, {all, all}, {all, second}, {first, second}, {second, first}}...)
+		renamed := record.SetOf(relaySource + 1) // the second source under a new name, which has no records yet
+		routes := oneOf(h, [][2]record.SourceSet{
+			{all, all}, {all, all}, {all, second}, {first, second}, {second, first}, {first, renamed}, {renamed, first},
+		}...)
 		if len(next) == 1 {
-			routes[0] = all
+			routes[0] = oneOf(h, all, all, first)
 		}
+		keepsRoutes := len(next) == len(h.endpoints) && slices.Equal(next, h.endpoints) && h.oneIn(2)
 		for i, p := range next {
-			p.sources = routes[i]
-			if h.more.IntN(3) == 0 {
+			if !keepsRoutes {
+				p.sources = routes[i]
+			}
+			if h.more.IntN(2) == 0 {
 				h.rename(p, next)
 			}
 		}
@@ -402,12 +405,14 @@ func (h *history) changeSinks() {
 // rename gives a sink a new name, or that of a [sink] section. It leaves alone a sink that could not be recognized.
 func (h *history) rename(p *endpoint, all []*endpoint) {
 	stored, _ := sinkplan.Read(h.disk)
-	if stored.Roster.Find(p.name).Target != p.target || stored.IsPartial {
+	if stored.Roster.Find(p.name).Traits != p.traits() || stored.IsPartial {
 		return
 	}
 	name := fmt.Sprint("renamed", len(h.story))
-	isDefault := func(other *endpoint) bool { return other.name == datadir.DefaultSink }
-	defaultIsTaken := slices.ContainsFunc(slices.Concat(all, h.endpoints), isDefault) ||
+	isDefault := func(other *endpoint) bool {
+		return other.name == datadir.DefaultSink || slices.Contains(other.names, datadir.DefaultSink)
+	}
+	defaultIsTaken := slices.ContainsFunc(slices.Concat(all, h.endpoints, h.removed), isDefault) ||
 		stored.Roster.Find(datadir.DefaultSink).Name != "" || stored.Queues[datadir.DefaultSink].HasLetters
 	if !defaultIsTaken && h.more.IntN(2) == 0 {
 		name = datadir.DefaultSink

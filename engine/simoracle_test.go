@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/engine"
 	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/internal/storage/segfile"
@@ -22,31 +24,34 @@ import (
 // period is what has happened since the engine was last idle. Whatever that excuses ends with the period.
 type period struct {
 	hadFault  bool // a crash or a failed disk operation, after which records may be repeated
-	hadChange bool // of the sinks; a sink can then get records that were pushed for another
+	hadChange bool // of the sinks; a sink can then get records that were pushed before it took their source
 	hadLoss   bool // damage, or an operator has given up records
 	// changedWithoutKeys means that a change of sinks could not read which source some records are from.
 	changedWithoutKeys bool
 }
 
-// debt is an acked event that an endpoint must get.
+// debt is an acked event that an endpoint must get, unless its sink counts it as given up. No change of the sinks passes
+// a debt on, or cancels it.
 type debt struct {
-	event  *event
-	to     *endpoint
-	former []*endpoint // that had the debt before, and can still pay it from their DLQs
+	event *event
+	to    *endpoint
 }
 
-func (d *debt) isPaid() bool {
-	has := func(p *endpoint) bool { return p.arrived[d.event.number] }
-	return has(d.to) || slices.ContainsFunc(d.former, has)
-}
+func (d *debt) isPaid() bool { return d.to.arrived[d.event.number] }
 
 func (w *world) takers(e *event) []*endpoint {
 	return slices.DeleteFunc(slices.Clone(w.endpoints), func(p *endpoint) bool { return !p.sources.Has(e.source()) })
 }
 
-// owe notes the result of a push.
+// owe notes the result of a push. A removed sink for which records wait is owed the later ones too.
 func (w *world) owe(e *event) {
-	for _, p := range w.takers(e) {
+	takers := w.takers(e)
+	for _, p := range w.removed {
+		if e.copy == nil && p.takes[e.source()] && w.isAwaited(p) {
+			takers = append(takers, p)
+		}
+	}
+	for _, p := range takers {
 		p.pushed++
 		if e.isAcked() {
 			p.acked++
@@ -55,20 +60,95 @@ func (w *world) owe(e *event) {
 	}
 }
 
-// passOnDebts gives what a sink no longer takes to the sinks that do.
-func (w *world) passOnDebts() {
-	var next []*debt
-	for _, d := range slices.DeleteFunc(w.debts, (*debt).isPaid) {
-		takers := w.takers(d.event)
-		if slices.Contains(takers, d.to) {
-			next = append(next, d)
-			continue
-		}
-		for _, p := range takers {
-			next = append(next, &debt{event: d.event, to: p, former: append(slices.Clone(d.former), d.to)})
+// isAwaited reports whether records are certain to wait for the removed sink of p, so that it keeps its cursor.
+func (w *world) isAwaited(p *endpoint) bool {
+	if w.engine == nil || w.lacksKeys || w.period.changedWithoutKeys {
+		return false
+	}
+	return slices.ContainsFunc(w.engine.Removed, func(r *engine.RemovedSink) bool {
+		return r.Name == p.name && r.Remainder(nil).HoldsLog
+	})
+}
+
+// route decides whether p takes a source from the next start on, as the manual says.
+func (w *world) route(p *endpoint, source record.Source) {
+	took := p.takes[source]
+	p.takes[source] = p.sources.Has(source) || took && w.isFormer(source)
+	switch takes := p.takes[source]; {
+	case takes && !took:
+		p.regainedAt[source] = p.lostSourceAt[source]
+		p.tookSource[source] = true
+	case took && !takes:
+		p.lostSourceAt[source] = len(w.events)
+		p.discardedUnread = max(p.discardedUnread, w.lockedDebts(p))
+		maps.DeleteFunc(p.latest, func(_, number int) bool { return w.events[number].source() == source })
+		for _, e := range w.events[w.settled:] {
+			if e.source() == source && (!p.arrived[e.number] || p.isOfRegainedSource(e)) {
+				p.deselected++
+			}
 		}
 	}
-	w.debts = next
+}
+
+// noteStoredLosses reads what the sinks have given up, because a sink that is removed takes its balance with it.
+func (w *world) noteStoredLosses() {
+	if w.endpoints == nil {
+		return
+	}
+	stored, _ := sinkplan.Read(w.disk)
+	for _, p := range w.endpoints {
+		var discarded int64
+		for name, cursors := range stored.Named {
+			for _, cursor := range cursors {
+				if t, _ := tally.Of(cursor); slices.Contains(p.names, name) {
+					discarded += int64(t.Total[tally.Discarded])
+				}
+			}
+		}
+		p.givenUpAtChange = max(p.givenUpAtChange, discarded-p.before.Causes.Discarded)
+	}
+}
+
+// discardRemoved gives up what the removed sinks have left, and checks that they count whatever their endpoints lack.
+func (w *world) discardRemoved() {
+	all := slices.Concat(w.endpoints, w.removed)
+	for _, r := range w.engine.Removed {
+		shown := r.Remainder(nil)
+		n, err := w.engine.DiscardRemoved(r)
+		w.tell("discard %d of the removed sink %s, which shows %+v: error %v", n, r.Name, shown, err)
+		w.must(err)
+		i := slices.IndexFunc(all, func(p *endpoint) bool { return slices.Contains(p.names, r.Name) })
+		if i < 0 && n == 0 { // an earlier period has discarded it
+			continue
+		} else if i < 0 {
+			w.t.Fatalf("removed: records wait for sink %s, which this period has not had", r.Name)
+		}
+		p := all[i]
+		p.discardedAsRemoved += int64(n)
+		if !w.period.hadFault && !w.period.changedWithoutKeys && int64(n) != shown.Waiting+shown.Letters.Final {
+			w.violated(p, "removed: %d records are discarded, but it showed %+v", n, shown)
+		}
+	}
+	_, losses := w.engine.Deliveries[0].Balance(nil)
+	for _, p := range w.removed {
+		admitted := p.discardedAsRemoved + p.givenUpAtChange + p.discardedUnread
+		if p.maySkip {
+			admitted += int64(losses.Counts[tally.OfFormerSinks])
+		}
+		if missing := w.missingAt(p); int64(len(missing)) > admitted {
+			w.violated(p, "silent loss: the removed sink lacks %v, and counts %d", missing, admitted)
+		}
+	}
+	w.removed = nil
+}
+
+func (w *world) missingAt(p *endpoint) (missing []int) {
+	for _, d := range w.debts {
+		if d.to == p && !d.isPaid() {
+			missing = append(missing, d.event.number)
+		}
+	}
+	return missing
 }
 
 // lockedOfOthers counts the events of this period that are not for p, and whose source a missing key hides.
@@ -161,7 +241,7 @@ func (w *world) arriveLocked(p *endpoint, e *event) {
 	if e.copy != nil {
 		w.relay.arriveLocked(p, e.copy.row)
 	}
-	if !p.keepsOrder() || !e.isAcked() || e.mayBeLate {
+	if !p.keepsOrder() || !e.isAcked() || e.mayBeLate || p.isOfRegainedSource(e) {
 		return
 	}
 	if isFirstTime && e.number < p.newest[e.key] {
@@ -176,19 +256,17 @@ func (w *world) arriveLocked(p *endpoint, e *event) {
 func (w *world) checkRepeatLocked(p *endpoint, e *event) {
 	hasMetFault := w.faultsBegun > e.faultsBefore
 	switch {
-	case p.isRepeatByDesign(e):
+	case p.isOfRegainedSource(e):
 		p.repeatsByDesign++
 	case !hasMetFault:
 		w.violated(p, "duplicate without a cause: %d", e.number)
 	}
 }
 
-// isRepeatByDesign reports whether the operator has asked for the event again: by a requeue, which only a sink with an
-// order is spared, or by giving the sink back a source that it had lost.
-func (p *endpoint) isRepeatByDesign(e *event) bool {
-	isRequeue := e.wasRequeued && !p.keepsOrder()
-	isOfRegainedSource := e.copy == nil && e.number < p.lostSourceAt[e.source()]
-	return isRequeue || isOfRegainedSource
+// isOfRegainedSource reports whether the operator has asked for the event again, by giving the sink back a source that it
+// had lost. It then starts that source where the slowest sink is.
+func (p *endpoint) isOfRegainedSource(e *event) bool {
+	return e.copy == nil && e.number < p.regainedAt[e.source()]
 }
 
 // checkCounts says how often the strictest rules were on, when a sink was idle.
@@ -228,6 +306,7 @@ func (w *world) settle() {
 		w.engine.Deliveries[i].Pause(false)
 	}
 	w.sleep(2 * beat.Interval) // for the retries of the maintenance
+	w.discardRemoved()
 	w.must(w.push(w.newEvents(0, 0, 1, 2, 3)))
 	w.awaitIdle()
 	w.locked(func() {
@@ -262,14 +341,14 @@ func (w *world) balanceOf(d *engine.Delivery) account.Balance {
 func (w *world) awaitIdle() {
 	const limit = 20 * time.Minute
 	hasBacklog := func(d *engine.Delivery) bool { return w.balanceOf(d).Waiting > 0 }
-	hasLetters := func(q engine.Queue) bool { return q.Letters.Stats().Letters > 0 }
+	hasLetters := func(d *engine.Delivery) bool { return d.Letters.Stats().Letters > 0 }
 	for begun := time.Now(); time.Since(begun) < limit; {
 		w.requeue()
 		hasRows := w.relay != nil && w.relay.catchUp()
 		w.sleep(beat.Interval)
 		w.awaitOthers()
 		hasRecords := slices.ContainsFunc(w.engine.Deliveries, hasBacklog) ||
-			slices.ContainsFunc(w.engine.Queues(), hasLetters)
+			slices.ContainsFunc(w.engine.Deliveries, hasLetters)
 		if !hasRows && !hasRecords {
 			w.sleep(beat.Interval) // for the cursors
 			return
@@ -283,12 +362,7 @@ func (w *world) awaitIdle() {
 
 // checkIdleLocked compares the changes of a sink's balance in this period with what its endpoint has seen.
 func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
-	var missing []int
-	for _, d := range w.debts {
-		if d.to == p && !d.isPaid() {
-			missing = append(missing, d.event.number)
-		}
-	}
+	missing := w.missingAt(p)
 	changedInFault := w.period.hadChange && w.period.hadFault
 	hasNewAccount := p.wasChecked && !b.Since.Equal(p.before.Since)
 	if hasNewAccount && changedInFault { // its new cursor could not be stored
@@ -304,7 +378,7 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 				stored, delivered, givenUp, b.Unknown)
 		}
 	}
-	admitted := givenUp
+	admitted := max(givenUp, p.givenUpAtChange) + p.discardedAsRemoved
 	if b.AtLeast { // nobody can count the records of an unsealed segment without its key
 		admitted += p.discardedUnread
 	}
@@ -315,7 +389,10 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 	mayBeInexact := w.period.hadFault || w.period.hadLoss || w.period.changedWithoutKeys
 	want(b.AtLeast == p.before.AtLeast || mayBeInexact, "inexact without a cause")
 	if !w.period.hadLoss {
-		want(givenUp == 0, "loss without a cause")
+		// A crash repeats the count of a lost source, and a missing key hides which records are of that source.
+		mayCountOthers := slices.Max(p.lostSourceAt[:]) > w.settled && (w.period.hadFault || w.period.changedWithoutKeys)
+		want(givenUp <= p.deselected || mayCountOthers, "loss without a cause")
+		want(p.discardedAsRemoved == 0 || w.period.hadFault, "not renamed")
 		for key, number := range p.latest {
 			want(number == p.newest[key], fmt.Sprintf("stale key: %d ends on %d, not %d", key, number, p.newest[key]))
 		}
@@ -335,7 +412,7 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 			ofOthers = b.Causes.Damaged - p.before.Causes.Damaged
 		}
 		ofOthers += p.discardedOfOthers
-		// After a change, a sink also stores what it inherits, and passes on what it loses. Its deliveries must still fit.
+		// After a change, a sink also stores earlier records of the sources that it gains. Its deliveries must still fit.
 		storesOnlyItsOwn := !w.period.hadChange
 		want(delivered <= p.firstTime+p.repeatsByDesign, "counted twice")
 		want(!storesOnlyItsOwn || stored <= p.pushed+ofOthers, "stored twice")
@@ -351,6 +428,9 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 	p.before = b
 	p.pushed, p.acked, p.arrivals, p.firstTime = 0, 0, 0, 0
 	p.copies = 0
+	p.deselected = 0
+	p.givenUpAtChange = 0
+	p.discardedAsRemoved = 0
 	p.discardedOfOthers = 0
 	p.discardedUnread = 0
 	p.fresh = nil

@@ -59,7 +59,6 @@ func (h *history) playRelay() {
 	r := &relay{world: h.world, finishesGivenUp: h.oneIn(3), newest: map[*endpoint]map[int]int{}}
 	r.lease = oneOf(h, 0, 2*time.Second, 20*time.Second)
 	h.tell("add a relay: finishes what is given up %t, lease %v", r.finishesGivenUp, r.lease)
-	h.backlogLimit = 0
 	h.whileStopped(func() { h.relay = r })
 	for range 2 {
 		h.playRelayPeriod()

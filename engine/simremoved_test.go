@@ -1,6 +1,8 @@
 package engine_test
 
 import (
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -8,74 +10,11 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
-
-// withUnopenedSpill replaces a sink that has spilled, and starts while its DLQ cannot be opened.
-func withUnopenedSpill(w *world) {
-	withBusyKey(w)
-	awaitSpill(w)
-	w.must(w.stop())
-	dir := datadir.DeadLetterDir(w.endpoints[0].name)
-	w.configure(w.orderedEndpoint())
-	w.inject(vfstest.Fault{Kinds: vfstest.ReadDir, Name: dir, Err: syscall.EIO, Sticky: true})
-	w.must(w.start())
-	if len(w.engine.Removed()) > 0 {
-		w.t.Fatal("the DLQ is open")
-	}
-}
-
-func TestAFailedMigrationIsRetriedForAQueueThatOpensLate(t *testing.T) {
-	simulate(t, 1, func(w *world) {
-		withUnopenedSpill(w)
-		time.Sleep(1500 * time.Millisecond) // between two attempts
-		w.faults.Clear()
-		files := datadir.DeadLetterDir(w.endpoints[0].name) + "/*"
-		w.inject(vfstest.Fault{Kinds: vfstest.WriteAt, Name: files, Err: syscall.EIO, Sticky: true})
-		time.Sleep(5 * time.Second)
-		w.faults.Clear()
-		time.Sleep(time.Minute)
-		if hold := w.engine.Deliveries[0].Hold(); hold != "" {
-			w.t.Fatalf("the sink is still held: %s", hold)
-		}
-		w.settle()
-	})
-}
-
-func TestAReleasedSinkSendsNoLaterRecordWhileItReadsTheMigratedOnes(t *testing.T) {
-	simulate(t, 1, func(w *world) {
-		withUnopenedSpill(w)
-		w.must(w.push(w.newEvents(0, 0)))
-		time.Sleep(1500 * time.Millisecond) // between two attempts
-		w.faults.Clear()
-		slowRead := vfstest.NewGate()
-		files := datadir.DeadLetterDir(w.endpoints[0].name) + "/*"
-		w.inject(vfstest.Fault{Kinds: vfstest.OpenRead, Name: files, Gate: slowRead})
-		<-slowRead.Reached()
-		time.Sleep(5 * time.Second)
-		slowRead.Release()
-		w.settle()
-	})
-}
-
-// The backfill after the timeout has not seen those records, so it is no proof that the sink has had them.
-func TestAQueueThatOpensOnlyAtTheNextStartIsStillMigrated(t *testing.T) {
-	simulate(t, 1, func(w *world) {
-		withUnopenedSpill(w)
-		w.locked(func() {
-			for _, e := range w.events {
-				e.mayBeLate = true
-			}
-		})
-		time.Sleep(readTimeout + time.Minute)
-		w.must(w.stop())
-		w.faults.Clear()
-		w.must(w.start())
-		w.settle()
-	})
-}
 
 // replaceASinkWithLosses checks that the next sink reports them, even if those faults hit its start.
 func replaceASinkWithLosses(t *testing.T, faults ...vfstest.Fault) {
@@ -105,8 +44,7 @@ func TestTheLossesOfASinkOutliveAFailedReadOfItsCursor(t *testing.T) {
 	replaceASinkWithLosses(t, vfstest.Fault{Kinds: vfstest.ReadAt, Name: "shard_00/cursor*", Err: syscall.EIO})
 }
 
-// The sink goes back in the log for the backlog of the removed one, and so passes its own spilled records again.
-func TestAnUnreadableCursorOfAnotherSinkCausesNoReportOfALoss(t *testing.T) {
+func TestARemovedSinkKeepsItsBacklogIfItsCursorCannotBeRead(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		withOneSink(w)
 		removed, kept := w.endpoints[0], w.orderedEndpoint()
@@ -129,6 +67,9 @@ func TestAnUnreadableCursorOfAnotherSinkCausesNoReportOfALoss(t *testing.T) {
 		if b := w.balanceOf(w.engine.Deliveries[0]); b.GivenUp > 0 || b.Unknown > 0 {
 			w.t.Errorf("the balance is %+v", b)
 		}
+		if left := w.engine.Removed[0].Remainder(nil); left.Waiting != 30 {
+			w.t.Errorf("the removed sink has %+v", left)
+		}
 	})
 }
 
@@ -150,62 +91,274 @@ func restartWith(w *world, endpoints ...*endpoint) {
 	time.Sleep(time.Second)
 }
 
-// The first move makes it a requeued letter, but nobody has asked for its record again.
-func TestAParkedRecordThatMovesTwiceIsNotRepeated(t *testing.T) {
+func (w *world) plainEndpoint() *endpoint { return w.newEndpoint(drain.Options{}, sinks.Abilities{}) }
+
+// withBacklog runs two sinks, of which the second is down. It has four records of each source.
+func withBacklog(w *world) (healthy, down *endpoint) {
+	healthy, down = w.plainEndpoint(), w.plainEndpoint()
+	down.outage = unreachable
+	w.configure(healthy, down)
+	w.must(w.start())
+	w.must(w.push(w.newEvents(0, 0, 1, 2, 3, 4, 5, 6, 7)))
+	time.Sleep(time.Minute)
+	return healthy, down
+}
+
+// wantRemoved checks the records that wait for the only removed sink, and its dead letters.
+func (w *world) wantRemoved(waiting, dead int64, holdsLog bool) {
+	w.t.Helper()
+	if len(w.engine.Removed) != 1 {
+		w.t.Fatalf("%d sinks are removed", len(w.engine.Removed))
+	}
+	left := w.engine.Removed[0].Remainder(nil)
+	if left.Waiting != waiting || left.Letters.Final != dead || left.HoldsLog != holdsLog {
+		w.t.Errorf("the removed sink has %+v", left)
+	}
+}
+
+func (w *world) wantArrivals(p *endpoint, want int64) {
+	w.t.Helper()
+	w.locked(func() {
+		if p.arrivals != want {
+			w.t.Errorf("%s has got %d records, want %d", p.name, p.arrivals, want)
+		}
+	})
+}
+
+func (w *world) keepsRecords() bool { return w.engine.ShardStats()[0].BacklogRecords > 0 }
+
+func (w *world) wantLost(want uint64) {
+	w.t.Helper()
+	if _, losses := w.engine.Deliveries[0].Balance(nil); losses.Records() != want {
+		w.t.Errorf("the losses are %+v, want %d records", losses, want)
+	}
+}
+
+func TestARemovedSinkContinuesWhenItReturns(t *testing.T) {
 	simulate(t, 1, func(w *world) {
-		unordered := func() *endpoint { return w.newEndpoint(drain.Options{}, sinks.Abilities{}) }
-		kept, broken, replacement := unordered(), unordered(), unordered()
-		broken.refuses[0] = 500
-		replacement.outage = unreachable
-		w.configure(kept, broken)
+		healthy, down := withBacklog(w)
+		restartWith(w, healthy)
+		w.wantRemoved(8, 0, true)
+		w.must(w.push(w.newEvents(0, 0, 1)))
+		w.cutPower(vfstest.KeepNone)
+		w.must(w.start())
+		w.wantRemoved(10, 0, true)
+
+		down.outage = 0
+		restartWith(w, healthy, down)
+		w.wantArrivals(down, 10)
+		w.settle()
+		w.wantLost(0)
+	})
+}
+
+func TestADiscardEndsARemovedSinkAndCountsItsRecordsAsLost(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		healthy, _ := withBacklog(w)
+		restartWith(w, healthy)
+		w.discardRemoved()
+		w.wantRemoved(0, 0, false)
+		if w.keepsRecords() {
+			w.t.Error("the WAL still keeps records")
+		}
+		w.cutPower(vfstest.KeepNone)
+		w.must(w.start())
+		w.wantLost(8)
+		if len(w.engine.Removed) > 0 {
+			w.t.Error("the sink has come back")
+		}
+	})
+}
+
+func TestARemovedSinkThatWasAllowedToSkipGivesUpAtOnce(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		healthy, down := withBacklog(w)
+		down.maySkip = true
+		w.engine.SetTraits(map[string]sinkplan.Traits{down.name: down.traits()}) // as a reload does
+		restartWith(w, healthy)
+		w.wantLost(8)
+		if len(w.engine.Removed) > 0 || w.keepsRecords() {
+			w.t.Error("records still wait")
+		}
+	})
+}
+
+// The sink is behind in the WAL, but only by records of the other source.
+func TestARemovedSinkForWhichNothingWaitsIsForgotten(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		kept, idle := w.plainEndpoint(), w.plainEndpoint()
+		idle.sources = record.SetOf(1)
+		w.configure(kept, idle)
+		w.must(w.start())
+		w.engine.Deliveries[1].Pause(true)
+		w.must(w.push(w.newEvents(0, 0, 2)))
+		restartWith(w, kept)
+		isOfIt := func(name string) bool { return strings.Contains(name, idle.name) }
+		if len(w.engine.Removed) > 0 || slices.ContainsFunc(w.disk.Names(), isOfIt) {
+			w.t.Errorf("the removed sinks are %v, and the files are %v", w.engine.Removed, w.disk.Names())
+		}
+		w.wantLost(0)
+	})
+}
+
+func TestDeadLettersHoldNoSpaceAndReturnWithTheNameOfTheirSink(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		kept, picky := w.plainEndpoint(), w.plainEndpoint()
+		picky.refuses[0] = 400
+		w.configure(kept, picky)
 		w.must(w.start())
 		w.must(w.push(w.newEvents(0, 0)))
-		pushUntil(w, func() bool { return w.letters(deadletter.Failed) > 0 })
-		restartWith(w, kept, replacement)
-		if n := w.letters(deadletter.Requeued); n != 1 {
-			w.t.Fatalf("%d letters are requeued, want 1", n)
-		}
+		pushUntil(w, func() bool { return w.letters(deadletter.Dead) > 0 })
 		restartWith(w, kept)
+		w.must(w.push(w.newEvents(0, 0)))
+		time.Sleep(time.Minute)
+		w.wantRemoved(0, 1, false)
+		if w.keepsRecords() {
+			w.t.Error("the WAL keeps records")
+		}
+
+		clear(picky.refuses)
+		restartWith(w, kept, picky)
+		w.awaitIdle()
+		if !w.hasArrived(picky, w.events[0]) {
+			w.t.Error("the requeued letter has not arrived")
+		}
+	})
+}
+
+func TestCopiesNeverWaitForARemovedSink(t *testing.T) {
+	for _, hasOwnRecord := range []bool{false, true} {
+		simulate(t, 1, func(w *world) {
+			kept, down := w.plainEndpoint(), w.plainEndpoint()
+			down.outage = unreachable
+			w.configure(kept, down)
+			w.relay = &relay{world: w, newest: map[*endpoint]map[int]int{}}
+			w.must(w.start())
+			w.relay.addRow(firstRowKey)
+			w.relay.step(1)
+			if hasOwnRecord {
+				w.must(w.push(w.newEvents(0, 0)))
+			}
+			restartWith(w, kept)
+			w.awaitIdle()
+			if len(w.relay.table) > 0 {
+				w.t.Error("the row is still in its table")
+			}
+			if hasOwnRecord {
+				w.wantRemoved(1, 0, true)
+			} else if len(w.engine.Removed) > 0 {
+				w.t.Error("the sink waits for a copy")
+			}
+		})
+	}
+}
+
+func TestANewSinkStartsWhereTheSlowestConfiguredSinkIs(t *testing.T) {
+	for name, c := range map[string]struct {
+		keeps func(healthy, down *endpoint) []*endpoint
+		gets  int64
+	}{
+		"beside a slow sink":    {func(healthy, down *endpoint) []*endpoint { return []*endpoint{healthy, down} }, 8},
+		"beside a removed sink": {func(healthy, _ *endpoint) []*endpoint { return []*endpoint{healthy} }, 0},
+		"in place of all":       {func(_, _ *endpoint) []*endpoint { return nil }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, func(w *world) {
+				kept := c.keeps(withBacklog(w))
+				added := w.orderedEndpoint()
+				restartWith(w, append(kept, added)...)
+				time.Sleep(time.Minute)
+				w.wantArrivals(added, c.gets)
+				w.settle()
+			})
+		})
+	}
+}
+
+func TestASinkThatStopsSelectingASourceCountsItsBacklogButDeliversItsLetters(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		rerouted(w) // two records of the source are in the WAL, and the others are spilled or delivered
+		w.endpoints[0].outage = 0
+		w.must(w.start())
+		w.awaitIdle()
+		b := w.balanceOf(w.engine.Deliveries[0])
+		if missing := w.missingAt(w.endpoints[0]); !slices.Equal(missing, []int{30, 32}) || b.Causes.Discarded != 2 {
+			w.t.Errorf("it lacks %v, and its balance is %+v", missing, b)
+		}
 		w.settle()
 	})
 }
 
-// The added sink gets no copy of the dead letter, but it gets one of the other sink's letter for the same record.
-func TestARequeueRewindsNoSinkThatHasHadACopyOfTheRecord(t *testing.T) {
+func TestTheRecordsOfAFormerSourceGoOnlyToTheSinkThatHadIt(t *testing.T) {
+	for _, isRemoved := range []bool{false, true} {
+		simulate(t, 1, func(w *world) {
+			vendor, ledger := w.plainEndpoint(), w.plainEndpoint()
+			vendor.sources = record.SetOf(0)
+			ledger.sources = record.SetOf(1)
+			ledger.outage = unreachable
+			w.configure(vendor, ledger)
+			w.must(w.start())
+			w.must(w.push(w.newEvents(0, 0, 1, 3)))
+			w.must(w.stop())
+			ledger.outage = 0
+			ledger.sources = record.SetOf(relaySource + 1)
+			if isRemoved {
+				restartWith(w, vendor)
+				w.wantRemoved(2, 0, true)
+			}
+			restartWith(w, vendor, ledger)
+			w.wantArrivals(vendor, 1)
+			w.wantArrivals(ledger, 2)
+			w.settle()
+		})
+	}
+}
+
+func TestSinksThatSwapTheirNamesAreHeldUntilTheyGetNewOnes(t *testing.T) {
 	simulate(t, 1, func(w *world) {
-		keyed := func() *endpoint { return w.newEndpoint(drain.Options{OrderKey: "{.key}"}, sinks.Abilities{}) }
-		removed, kept, added := keyed(), keyed(), keyed()
-		removed.refuses[0] = 400
-		kept.refuses[0] = 500
-		w.configure(removed, kept)
-		w.must(w.start())
-		w.must(w.push(w.newEvents(0, 0)))
-		pushUntil(w, func() bool { return w.letters(deadletter.Dead) > 0 && w.letters(deadletter.Failed) > 0 })
-		restartWith(w, kept)
-		restartWith(w, kept, added)
-		if !w.hasArrived(added, w.events[0]) {
-			w.t.Fatal("the added sink has got no copy")
+		healthy, down := withBacklog(w)
+		down.outage = 0
+		healthy.name, down.name = down.name, healthy.name
+		for range 2 {
+			restartWith(w, healthy, down)
+			w.engine.SetTraits(map[string]sinkplan.Traits{healthy.name: healthy.traits(), down.name: down.traits()})
+			w.must(w.push(w.newEvents(0, 0)))
+			time.Sleep(time.Minute)
+			for _, d := range w.engine.Deliveries {
+				if !strings.Contains(d.Hold(), "names that neither has had") {
+					w.t.Errorf("the hold of %s is %q", d.Name, d.Hold())
+				}
+			}
 		}
+		w.wantArrivals(healthy, 8)
+		w.wantArrivals(down, 0)
+		healthy.name, down.name = "api", "billing"
+		restartWith(w, healthy, down)
 		w.settle()
 	})
 }
 
-// The record is from before the start of the added sink, so its cursor does not show that it has had it.
-func TestASinkInheritsARecordOnlyOnceFromSeveralSinks(t *testing.T) {
-	simulate(t, 1, func(w *world) {
-		unordered := func() *endpoint { return w.newEndpoint(drain.Options{}, sinks.Abilities{}) }
-		first, second, added := unordered(), unordered(), unordered()
-		first.refuses[0] = 500
-		second.refuses[0] = 500
-		w.configure(first, second)
-		w.must(w.start())
-		w.must(w.push(w.newEvents(0, 0)))
-		pushUntil(w, func() bool { return w.letters(deadletter.Failed) == 2 })
-		restartWith(w, added, second)
-		if !w.hasArrived(added, w.events[0]) {
-			w.t.Fatal("the added sink has not inherited the record")
-		}
-		restartWith(w, added)
-		w.settle()
-	})
+func TestASegmentReturnsFromTheQuarantineOnlyToTheSinksThatLackIt(t *testing.T) {
+	for _, isRemoved := range []bool{false, true} {
+		simulate(t, 1, func(w *world) {
+			w.addKey()
+			healthy, down := withBacklog(w)
+			w.must(w.stop())
+			w.addKey()
+			w.lacksKeys = true
+			down.outage = 0
+			w.must(w.start())
+			w.must(w.push(w.newEvents(0, 0)))
+			time.Sleep(readTimeout + time.Minute)
+			w.wantArrivals(down, 1)
+			if isRemoved {
+				restartWith(w, healthy)
+				w.restoreKeys()
+				time.Sleep(time.Minute)
+				w.wantRemoved(8, 0, true)
+				restartWith(w, healthy, down)
+			}
+			w.settle() // the oracle notices a duplicate
+		})
+	}
 }

@@ -30,7 +30,6 @@ func (w *world) orderedEndpoint() *endpoint {
 // withOneSink configures a sink whose window has room for a few records.
 func withOneSink(w *world) {
 	w.limits.Values[threshold.WindowBytes] = 6 << 10
-	w.limits.Values[threshold.MigrationRecords] = 12
 	p := w.orderedEndpoint()
 	p.latency = 300 * time.Millisecond
 	w.configure(p)
@@ -71,12 +70,12 @@ func startBriefly(w *world) {
 	time.Sleep(200 * time.Millisecond)
 }
 
-func renamed(w *world) {
+func replaced(w *world) {
 	stoppedWithSpill(w)
 	w.configure(w.orderedEndpoint())
 }
 
-// withSecondSink keeps the spill at the first sink, so that it remains to be migrated.
+// withSecondSink adds a sink while the first cannot deliver its spill.
 func withSecondSink(w *world) {
 	stoppedWithSpill(w)
 	w.endpoints[0].outage = unreachable
@@ -96,14 +95,14 @@ func rerouted(w *world) {
 	w.configure(first, second)
 }
 
-// regaining gives a sink a source again of which it still has a dead letter. The sink goes back in the log for the
-// backlog of a removed one, which has the record of that letter.
+// regaining gives a sink a source again of which it still has a dead letter. The sink goes back in the log to where
+// a slower one is, and so comes to the record of that letter.
 func regaining(w *world) {
-	removed := w.orderedEndpoint()
-	removed.outage = unreachable
+	slow := w.orderedEndpoint()
+	slow.outage = unreachable
 	kept := w.newEndpoint(drain.Options{BatchRecords: 1}, sinks.Abilities{OneByOne: true})
 	kept.refuses[0] = 400
-	w.configure(removed, kept)
+	w.configure(slow, kept)
 	w.must(w.start())
 	for w.letters(deadletter.Dead) == 0 { // the first record dies once others have been accepted
 		w.must(w.push(w.newEvents(0, 0)))
@@ -111,14 +110,14 @@ func regaining(w *world) {
 	}
 	w.must(w.stop())
 	kept.sources = record.SetOf(1)
-	w.configure(removed, kept)
+	w.configure(slow, kept)
 	w.must(w.start())
 	w.must(w.stop())
 	kept.sources = record.SourceSet{}
-	w.configure(kept)
+	w.configure(slow, kept)
 }
 
-// removeAllButLast lets the last sink get ahead, and then makes it the successor of the others.
+// removeAllButLast lets the last sink get ahead, and then removes the others.
 func removeAllButLast(w *world) {
 	if len(w.endpoints) > 1 {
 		time.Sleep(5 * time.Second)
@@ -138,9 +137,16 @@ func phases() []phase {
 		}},
 		{"spill", withBusyKey, func(*world) { time.Sleep(6 * time.Second) }},
 		{"added sink", withSecondSink, startBriefly},
-		{"replaced sink", renamed, startBriefly},
+		{"replaced sink", replaced, startBriefly},
 		{"rerouted source", rerouted, startBriefly},
 		{"regained source", regaining, startBriefly},
+		{"discarded sink", func(w *world) {
+			replaced(w)
+			w.must(w.start())
+		}, func(w *world) {
+			n, _ := w.engine.DiscardRemoved(w.engine.Removed[0]) // the oracle discards what remains
+			w.removed[0].discardedAsRemoved += int64(n)
+		}},
 		{"stop", spilling, func(w *world) { _ = w.stop() }},
 	}
 }

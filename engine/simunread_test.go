@@ -37,12 +37,7 @@ func TestADiscardAdmitsThatItHasGivenUpRecordsThatItCannotCount(t *testing.T) {
 					time.Sleep(wait)
 					w.restoreKeys()
 					w.settle()
-					discarded := w.events[:5]
-					if sinks > 1 && wait > readTimeout {
-						// The other sink has moved the segment to the quarantine, from which it returns to every sink.
-						discarded = w.events[3:5]
-					}
-					for _, e := range discarded {
+					for _, e := range w.events[:5] { // the quarantine returns them only to a sink that lacks them
 						if w.hasArrived(endpoints[0], e) {
 							w.t.Errorf("record %d has arrived after its discard", e.number)
 						}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -21,9 +20,11 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine"
 	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/turntest"
 	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/sinks"
@@ -52,21 +53,20 @@ type world struct {
 	turn      turn.Turn           // of the test's goroutine
 	trace     *tracer             // nil unless runs are compared
 
-	disk         *vfstest.Disk
-	faults       *vfstest.Injector
-	limits       *threshold.Set
-	queueBytes   int64 // the limit of each DLQ; 0 is the default
-	backlogLimit int64 // of each sink; 0 is none
-	shards       int
-	keys         [][]byte // the newest first; empty without encryption
-	lacksKeys    bool     // all but the newest
-	codec        *segment.Codec
-	endpoints    []*endpoint // of the configured sinks
-	sinksMade    int
-	openSinks    atomic.Int64
-	engine       *engine.Engine // nil while it is stopped
-	stopEngine   func() error
-	relay        *relay // nil until the history has a tracked source
+	disk       *vfstest.Disk
+	faults     *vfstest.Injector
+	limits     *threshold.Set
+	shards     int
+	keys       [][]byte // the newest first; empty without encryption
+	lacksKeys  bool     // all but the newest
+	codec      *segment.Codec
+	endpoints  []*endpoint // of the configured sinks
+	removed    []*endpoint // of the sinks that were removed in this period
+	sinksMade  int
+	openSinks  atomic.Int64
+	engine     *engine.Engine // nil while it is stopped
+	stopEngine func() error
+	relay      *relay // nil until the history has a tracked source
 
 	settled      int // events from before this period
 	beforeNewKey int // events from before the newest key
@@ -180,11 +180,14 @@ func (w *world) connect(p *endpoint) (sinks.Sink, drain.Options) {
 
 func (w *world) sinks(*engine.Engine) (all []engine.Sink, _ error) {
 	for _, p := range w.endpoints {
-		s := engine.Sink{Name: p.name, Cursor: p.name, Sources: p.sources, Labels: []any{"sink", p.name}}
-		s.Target = p.target
-		s.OrderKey = p.options.OrderKey
-		s.BacklogLimit = func() int64 { return w.backlogLimit }
-		if len(w.endpoints) == 1 && p.name == datadir.DefaultSink {
+		s := engine.Sink{Name: p.name, Cursor: p.name, Selects: p.sources, Labels: []any{"sink", p.name}}
+		s.Traits = p.traits()
+		for source := range record.Source(sourceCount) {
+			if w.isFormer(source) {
+				s.Keeps.Add(source)
+			}
+		}
+		if len(w.endpoints) == 1 && p.name == datadir.DefaultSink && p.sources.All() {
 			s.Cursor = datadir.LogCursor
 		}
 		s.Open = func(*engine.Delivery) (sinks.Sink, drain.Options, error) {
@@ -194,6 +197,13 @@ func (w *world) sinks(*engine.Engine) (all []engine.Sink, _ error) {
 		all = append(all, s)
 	}
 	return all, nil
+}
+
+func routes() sinkplan.Routes {
+	used := tally.BitsOf(record.SetOf(0, 1, relaySource))
+	return sinkplan.Routes{
+		Unused: tally.BitsOf(record.SourceSet{}).Without(used), Copies: tally.BitsOf(record.SetOf(relaySource)),
+	}
 }
 
 // start opens and runs an engine.
@@ -215,8 +225,8 @@ func (w *world) start() (err error) {
 			Shards: w.shards, SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1, Sources: true, Codec: w.codec,
 			ReadTimeout: readTimeout, Rand: w.ids,
 		},
-		QueueBytes: w.queueBytes,
-		Sinks:      w.sinks, Thresholds: w.limits, Turns: w.scheduler.Turns(), Log: log, Unlimited: log,
+		Routes: routes,
+		Sinks:  w.sinks, Thresholds: w.limits, Turns: w.scheduler.Turns(), Log: log, Unlimited: log,
 	})
 	w.tell("start: error %v", err)
 	if err != nil {
@@ -307,6 +317,9 @@ func (w *world) newEvents(padding int, keys ...int) []*event {
 	defer w.mu.Unlock()
 	first := len(w.events)
 	for _, key := range keys {
+		if w.isFormer(record.Source(key % sourceCount)) { // such a source stores nothing
+			key++
+		}
 		number := len(w.events)
 		e := &event{number: number, key: key, payload: payloadOf(number, key, padding), faultsBefore: w.faultsEnded}
 		w.events = append(w.events, e)
@@ -344,21 +357,24 @@ func (w *world) push(events []*event) (failed error) {
 func (w *world) configure(endpoints ...*endpoint) {
 	w.period.hadChange = w.endpoints != nil
 	w.period.changedWithoutKeys = w.period.changedWithoutKeys || w.lacksKeys
+	w.noteStoredLosses()
+	isConfigured := func(p *endpoint) bool { return slices.Contains(endpoints, p) }
+	w.removed = slices.DeleteFunc(slices.Concat(w.removed, w.endpoints), isConfigured)
 	w.endpoints = endpoints
 	for _, p := range endpoints {
+		p.names = append(p.names, p.name)
 		for source := range record.Source(sourceCount) {
-			if p.tookSource[source] && !p.sources.Has(source) {
-				p.lostSourceAt[source] = len(w.events)
-			}
-			p.tookSource[source] = p.tookSource[source] || p.sources.Has(source)
+			w.route(p, source)
 		}
-		isLost := func(_, number int) bool { return !p.sources.Has(w.events[number].source()) }
-		maps.DeleteFunc(p.latest, isLost) // the later records of those keys go elsewhere
 		o := p.options
 		w.tell("sink %s: sources %t %t, order key %q, never overtake %t, batch %d, one by one %t", p.name,
 			p.sources.Has(0), p.sources.Has(1), o.OrderKey, o.NeverOvertake, o.BatchRecords, p.able.OneByOne)
 	}
-	w.passOnDebts()
+}
+
+// isFormer reports whether the configuration no longer has a source.
+func (w *world) isFormer(source record.Source) bool {
+	return !slices.ContainsFunc(w.endpoints, func(p *endpoint) bool { return p.sources.Has(source) })
 }
 
 // addKey gives the next start a new encryption key.
@@ -401,19 +417,10 @@ func deadLettersOf(q engine.Queue) (ids []record.ID, places []record.Coordinate)
 }
 
 func (w *world) requeue() {
-	for _, q := range w.engine.Queues() {
-		if ids, _ := deadLettersOf(q); len(ids) > 0 {
-			w.markRequeued(ids)
-			_, err := q.Letters.Requeue(context.Background(), ids...)
-			w.tell("requeue %d of %s: error %v", len(ids), q.Name, err)
+	for _, d := range w.engine.Deliveries {
+		if ids, _ := deadLettersOf(d.Queue); len(ids) > 0 {
+			_, err := d.Letters.Requeue(context.Background(), ids...)
+			w.tell("requeue %d of %s: error %v", len(ids), d.Name, err)
 		}
-	}
-}
-
-func (w *world) markRequeued(ids []record.ID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, e := range w.events[w.settled:] {
-		e.wasRequeued = e.wasRequeued || slices.Contains(ids, e.id)
 	}
 }

@@ -1,8 +1,6 @@
 package engine
 
 import (
-	"slices"
-
 	"github.com/weir-agent/weir/drain"
 )
 
@@ -11,20 +9,6 @@ func (d *Delivery) Stats() drain.Stats {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return total(d.before, d.state.drain.Stats())
-}
-
-// noteFound takes the shard of each spilled record that has come from another sink.
-func (d *Delivery) noteFound(shards []int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	found := slices.Clone(d.state.FoundSpilled) // callers of State may be reading it
-	for _, shard := range shards {
-		if shard < 0 || shard >= len(found) {
-			shard = 0 // as the drain counts it
-		}
-		found[shard]++
-	}
-	d.state.FoundSpilled = found
 }
 
 // total adds the totals of replaced drains to the current drain's statistics.

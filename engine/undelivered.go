@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/wab/record"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // VisitUndelivered calls visit for each record of the wanted sources that a sink has yet to get, whether it waits in
@@ -19,8 +20,7 @@ import (
 // If the result is nil, then no other record of those sources that was acked before the call will be sent again, even
 // after a crash, unless an operator requeues or replays it or changes the sinks. An error means that this is in doubt.
 //
-// A record goes from the WAL to a DLQ, and from a removed sink's DLQ to another. It is stored in the new place before
-// it leaves the old one, so reading the places in that order misses none.
+// A record is stored in a DLQ before it leaves the WAL, so reading the places in that order misses none.
 func (e *Engine) VisitUndelivered(ctx context.Context, isWanted func(record.Source) bool, visit func(*record.Record),
 ) error {
 	if err := e.checkAllReadable(); err != nil {
@@ -33,11 +33,18 @@ func (e *Engine) VisitUndelivered(ctx context.Context, isWanted func(record.Sour
 	}
 	takers := slices.DeleteFunc(slices.Clone(e.Deliveries), func(d *Delivery) bool { return !d.takesAny(isWanted) })
 	for _, d := range takers {
-		if d.spec.Held || d.Hold() != "" {
-			return fmt.Errorf("sink %s is held, and may get earlier records from another sink", d.Name)
+		if d.spec.Held {
+			return fmt.Errorf("sink %s is held, and the records may wait for the former sinks", d.Name)
 		}
 		if err := d.account.VisitLog(ctx, visitWanted); err != nil {
 			return fmt.Errorf("read the backlog of sink %s: %w", d.Name, err)
+		}
+	}
+	for _, r := range e.Removed {
+		if a := r.account.Load(); a != nil {
+			if err := a.VisitLog(ctx, visitWanted); err != nil {
+				return fmt.Errorf("read the backlog of the removed sink %s: %w", r.Name, err)
+			}
 		}
 	}
 	for _, q := range e.Queues() {
@@ -70,7 +77,12 @@ func (e *Engine) checkAllReadable() error {
 	}
 	open := e.Queues()
 	for _, name := range names {
-		if !slices.ContainsFunc(open, func(q Queue) bool { return q.Name == name }) {
+		if slices.ContainsFunc(open, func(q Queue) bool { return q.Name == name }) {
+			continue
+		}
+		files, err := e.data.ReadDir(datadir.DeadLetterDir(name))
+		isLetters := func(f vfs.Entry) bool { return !f.Mode.IsDir() && datadir.MayHoldLetters(f) }
+		if err != nil || slices.ContainsFunc(files, isLetters) {
 			return fmt.Errorf("the dead-letter queue of the removed sink %s cannot be opened", name)
 		}
 	}
@@ -79,7 +91,7 @@ func (e *Engine) checkAllReadable() error {
 
 func (d *Delivery) takesAny(isWanted func(record.Source) bool) bool {
 	for n := range math.MaxUint8 + 1 {
-		if source := record.Source(n); d.spec.Sources.Has(source) && isWanted(source) {
+		if source := record.Source(n); d.plan.Sources.Has(source) && isWanted(source) {
 			return true
 		}
 	}

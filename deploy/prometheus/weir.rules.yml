@@ -262,6 +262,15 @@ groups:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#an-order-key-is-stuck
           summary: "sink {{ $labels.sink }} on {{ $labels.instance }} has had stuck order keys for 5 minutes"
           description: "Later records of those keys wait. weir status names the keys and the reasons."
+      - alert: WeirRemovedSink
+        expr: max without (condition) (weir:condition{condition="removed_sink"}) > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#a-removed-sink-has-records
+          summary: "records on {{ $labels.instance }} wait for a sink that is no longer configured"
+          description: "They keep the log from freeing space. Configure the sink again, or discard them; weir status says how."
       - alert: WeirNewDeadLetters
         expr: max without (condition) (weir:condition{condition=~"dead_letters|removed_sink_letters"}) > 0
         for: 0m

@@ -168,8 +168,6 @@ type entry struct {
 	shard    int32
 	wait     wait
 	kind     Kind
-	// isAutoRequeued means that weir has requeued it by itself, and no operator has done so since.
-	isAutoRequeued bool
 
 	// These say where its record was in the log.
 	source  record.Source

@@ -108,7 +108,7 @@ func (s *Store) eachIn(f *file, size int64, from uint32, want func(entry) bool, 
 			if ok {
 				live++
 			}
-			e.describe(it.letter)
+			e.wait.describe(it.letter)
 			if ok && want(e) && !yield(*it.letter, nil) {
 				return false
 			}

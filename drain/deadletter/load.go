@@ -192,7 +192,6 @@ func (s *Store) requeueLocked(id [32]byte) {
 	s.countLocked(e, -1)
 	e.kind = Requeued
 	e.wait = requeued
-	e.isAutoRequeued = false
 	s.index[keyOf(id)] = e
 	s.countLocked(e, 1)
 }

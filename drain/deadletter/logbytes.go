@@ -1,7 +1,6 @@
 package deadletter
 
 import (
-	"github.com/weir-agent/weir/internal/delivery/autorequeue"
 	"github.com/weir-agent/weir/internal/storage/segment"
 )
 
@@ -28,7 +27,6 @@ func entryOf(l *Letter, at uint32) keyedEntry {
 		at: at, bytes: uint32(letterBytes(l)), logBytes: uint32(segment.RecordBytesFrom(l.Source, len(l.Payload))),
 		died: l.Died.UnixNano(), shard: int32(l.Shard), wait: waitOf(l), kind: l.Kind(),
 		source: l.Source, index: uint32(l.Index), segment: segmentNumber(l.Segment),
-		isAutoRequeued: autorequeue.IsMarked(l.Reason),
 	}}
 }
 

@@ -60,7 +60,7 @@ func (s *Store) Add(ctx context.Context, letters ...Letter) error {
 	return s.addAllLocked(fresh, true, onlyFreeSpace)
 }
 
-// Import is like Add for letters that have no other place, such as those of another store that is given up. It
+// Import is like Add for letters that have no other place, such as those that a replay cannot deliver. It
 // disregards Options.MaxBytes, and counts as a requeue for WaitRequeued, so a running drain finds the letters.
 func (s *Store) Import(ctx context.Context, letters ...Letter) error {
 	if err := s.beginWrite(ctx); err != nil {

@@ -15,7 +15,6 @@
 package account
 
 import (
-	"context"
 	"encoding/binary"
 	"hash/fnv"
 	"slices"
@@ -23,7 +22,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -49,8 +47,6 @@ type Options struct {
 	Runs []uint64
 	// Counted, unless it is nil, gets each outcome before the cursor does. It must neither block nor call the Account.
 	Counted func(shard int, o tally.Outcome)
-
-	Thresholds *threshold.Set
 }
 
 // Account is the balance of one sink. It is safe for concurrent use.
@@ -113,9 +109,6 @@ func (a *Account) openShard(number int, cursor Cursor) *Shard {
 		for _, run := range ofLog.Runs {
 			s.tally.AddRun(run)
 		}
-		if isAdded := len(s.tally.Runs) > 0; isAdded { // otherwise the directory is new, or older than tallies
-			s.tally.Gained = tally.BitsOf(a.opts.Sources)
-		}
 	} else if s.tally.Sources != sources {
 		s.reroute()
 	}
@@ -137,14 +130,17 @@ func (s *Shard) reroute() {
 	s.isRerouted = true
 	t := &s.tally
 	former := s.account.opts.Former[s.number]
-	oldest, _ := s.log.Cursor()
-	if had := tally.SourcesOf(former); hashOf(had) == t.Sources {
-		t.NoteLapses(former, s.account.opts.Sources)
-		t.Reroute(had, s.account.opts.Sources, oldest)
+	had := tally.SourcesOf(former)
+	from, _ := s.log.Cursor()
+	gains := tally.BitsOf(s.account.opts.Sources).Without(tally.BitsOf(had))
+	if !gains.IsEmpty() || hashOf(had) != t.Sources { // a removed sink may keep records that this one will never get
+		from, _ = s.Cursor()
+	}
+	if hashOf(had) == t.Sources {
+		t.Reroute(had, s.account.opts.Sources, from)
 	} else { // the cursor was stored with other routes, but without its tally
 		s.lacksFormerRoutes = true
-		t.Restart(oldest)
-		t.Gained = tally.BitsOf(s.account.opts.Sources)
+		t.Restart(from)
 	}
 	reached := t.At
 	if n := len(former.Finished); n > 0 {
@@ -153,22 +149,6 @@ func (s *Shard) reroute() {
 	if t.Rerouted.Before(reached) {
 		t.Rerouted = reached
 	}
-	backlog, _ := s.backlogLocked()
-	s.forgetMoved(backlog)
-}
-
-// forgetMoved forgets the move of each letter whose record now waits for the sink again, and so gets a new fate.
-func (s *Shard) forgetMoved(backlog tally.Ranges) {
-	moved := backlog.Without(backlog.Without(s.tally.Ranges(tally.Moved)))
-	var returned tally.Ranges
-	// After an error, some records may count as lost although they arrive.
-	_, _ = s.scan(context.Background(), moved, func(source record.Source, pos wab.Position) bool {
-		if s.takes(source, pos) {
-			returned.Add(tally.Run(pos, 1))
-		}
-		return false
-	})
-	s.tally.ForgetMoves(returned)
 }
 
 // Shards returns the shards for the sink's drain.

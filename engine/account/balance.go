@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/tally"
 )
@@ -76,17 +75,4 @@ func compare(b *Balance) {
 	b.Stored = max(b.Stored, undelivered)
 	b.Delivered = min(b.Delivered, b.Stored-undelivered)
 	b.Unknown = b.Stored - undelivered - b.Delivered
-}
-
-// TakeOver keeps reporting the losses in the cursor of a sink that was removed.
-func (a *Account) TakeOver(removed cursorfile.State) {
-	t, _ := tally.Of(removed)
-	for _, kind := range []tally.Kind{
-		tally.Expired, tally.OverLimit, tally.Damaged, tally.Vanished, tally.Uncounted, tally.OfFormerSinks,
-	} {
-		a.Count(tally.OfFormerSinks, t.Unacknowledged[kind])
-	}
-	a.Count(tally.OfFormerSinks, t.Store.Unknown-t.Store.AcknowledgedUnknown)
-	a.Count(tally.Items, t.Unacknowledged[tally.Items])
-	a.Count(tally.Files, t.Unacknowledged[tally.Files])
 }

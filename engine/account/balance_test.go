@@ -302,7 +302,6 @@ func TestBalance(t *testing.T) {
 		{"accept 1, reject 2, begin-drop 2, crash, drop 2", "5 = 1 delivered + 3 waiting + 1 dropped"},
 		{"reject 1, stop, drop-stopped 1, start", "5 = 4 waiting + 1 dropped"},
 		{"park 1, move 1", "4 = 4 waiting"},
-		{"park 1, move 1, inherit 1, move 1", "4 = 4 waiting"},
 		{"inherit 6, inherit 6, crash, redeliver 6", "6 = 1 delivered + 5 waiting"},
 
 		// A record in both the log and the queue counts once.
@@ -399,7 +398,7 @@ func TestLossesOutliveTheirSink(t *testing.T) {
 	removed.Count(tally.Items, 7)
 	removed.Count(tally.Files, 9)
 	removed.play("expire 1, reject 2, vanish 2, stop")
-	successor.TakeOver(removed.cursor.stored)
+	successor.TakeOver(map[int]cursorfile.State{0: removed.cursor.stored})
 	successor.play("save, crash")
 	want := tally.Counts{tally.OfFormerSinks: 2, tally.Items: 7, tally.Files: 9}
 	if _, losses := successor.Balance(nil); losses.Counts != want {

@@ -3,34 +3,15 @@ package account
 import (
 	"errors"
 	"log/slog"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/record"
 )
-
-// A success would release the successors, which would then send later records first.
-func TestAMigrationFailsIfItCannotReadALetter(t *testing.T) {
-	a, letters := openWithTen(t, deadletter.Requeued)
-	faults := vfstest.NewInjector(vfstest.NewDisk())
-	from, err := deadletter.Open(faults, deadletter.Options{})
-	must(t, err)
-	defer from.Close()
-	must(t, from.Add(t.Context(), letters...))
-
-	faults.Add(vfstest.Fault{Kinds: vfstest.OpenRead, Err: syscall.EMFILE, Sticky: true})
-	keepsNothing := func(record.Source) bool { return false }
-	moved, err := Migrate(t.Context(), from, keepsNothing, []*Successor{a.Successor(drain.Options{})})
-	if moved != 0 || !errors.Is(err, syscall.EMFILE) {
-		t.Errorf("Migrate moves %d letters, and returns %v", moved, err)
-	}
-}
 
 func TestAnExpiredLetterCountsOnceIfItsRemovalIsRepeated(t *testing.T) {
 	s := newScript(t)

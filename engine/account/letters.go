@@ -97,49 +97,22 @@ func leaving(t *tally.Tally, shard int, kind tally.Kind, letters []record.Coordi
 
 // Inherit adds letters from the quarantine to the store, and counts them.
 func (a *Account) Inherit(ctx context.Context, letters []deadletter.Letter) error {
-	return a.inherit(letters, func() error { return a.opts.Letters.Add(ctx, letters...) })
-}
-
-// Import is like Inherit for the letters of another sink. It disregards the limit of the store.
-func (a *Account) Import(ctx context.Context, letters []deadletter.Letter) error {
-	return a.inherit(letters, func() error { return a.opts.Letters.Import(ctx, letters...) })
-}
-
-func (a *Account) inherit(letters []deadletter.Letter, add func() error) error {
 	a.inheriting.Lock()
 	defer a.inheriting.Unlock()
 	fresh := a.expect(letters)
-	err := add()
+	err := a.opts.Letters.Add(ctx, letters...)
 	if err != nil {
 		fresh = slices.DeleteFunc(fresh, func(c record.Coordinate) bool { return !a.opts.Letters.Has(c.ID) })
 	}
 	a.mu.Lock()
 	for _, s := range a.shards {
 		arrived := positions(s.number, fresh)
-		s.tally.Forget(arrived, tally.Moved)
-		s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: arrived.Count(), Ranges: s.uncoveredLocked(letters)})
+		s.addLocked(tally.Outcome{Kind: tally.Inherited, Records: arrived.Count()})
 		s.noteLocked()
 	}
 	a.mu.Unlock()
 	_ = a.Store() // the log reports the failure
 	return err
-}
-
-// uncoveredLocked returns the places of those letters in the store of which the tally would otherwise know nothing. The
-// DLQ of another sink can have the same records, and the sink must not get them again from there.
-func (s *Shard) uncoveredLocked(letters []deadletter.Letter) (uncovered tally.Ranges) {
-	var places Places
-	for i := range letters {
-		l := &letters[i]
-		shard, pos, ok := places.Of(&l.Coordinate)
-		if !ok || shard != s.number || s.tally.Covers(l.Source, pos) {
-			continue
-		}
-		if s.account.opts.Letters.Has(l.ID) && !s.isForeign(l.Segment) {
-			uncovered = append(uncovered, tally.Run(pos, 1))
-		}
-	}
-	return uncovered
 }
 
 // expect returns the letters that the sink has neither in its store nor in its backlog. The latter become overlaps.

@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"path"
 	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/storage/lineage"
 	"github.com/weir-agent/weir/internal/storage/quarantine"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -20,7 +25,7 @@ import (
 // reclaimInterval is the pause while such records wait for a sink.
 const reclaimInterval = time.Second
 
-// Recipient is a sink with a running drain.
+// Recipient is a sink that has a cursor.
 type Recipient struct {
 	Account *Account
 	Keyed   func() bool // reports whether it has an order key at present
@@ -89,10 +94,9 @@ func (to Recipient) awaitFreePositions(ctx context.Context, records []record.Rec
 	return nil
 }
 
-// requeue durably gives the sink the letters of its sources. It waits for space in the store.
+// requeue durably gives the sink the letters that it lacks. It waits for space in the store.
 func (to Recipient) requeue(ctx context.Context, letters []deadletter.Letter) error {
-	isForOthers := func(l deadletter.Letter) bool { return !to.Account.opts.Sources.Has(l.Source) }
-	own := slices.DeleteFunc(slices.Clone(letters), isForOthers)
+	own := to.Account.lacking(letters)
 	for len(own) > 0 {
 		n, err := to.Account.requeueSome(ctx, own)
 		if errors.Is(err, deadletter.ErrFull) {
@@ -107,6 +111,36 @@ func (to Recipient) requeue(ctx context.Context, letters []deadletter.Letter) er
 		own = own[n:]
 	}
 	return nil
+}
+
+// lacking returns the letters of the sink's sources, except those whose records it is known to have finished in another
+// way than by skipping them.
+func (a *Account) lacking(letters []deadletter.Letter) []deadletter.Letter {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(letters), func(l deadletter.Letter) bool {
+		if !a.opts.Sources.Has(l.Source) {
+			return true
+		}
+		s, pos := a.place(l.Segment, l.Index)
+		return s != nil && s.hasWritten(l.Segment, l.Index) && s.hasFinishedLocked(l.Source, pos)
+	})
+}
+
+// hasWritten reports whether a record is known to be the one that this log has had in its place. After a merge of two data
+// directories, it can be another.
+func (s *Shard) hasWritten(address string, index uint64) bool {
+	name, ok := segfile.ParseName(path.Base(address))
+	known, mayHaveMore := lineage.KnownRecords(s.log.Lineage(), name)
+	wentOnElsewhere := mayHaveMore && index > known
+	return ok && lineage.Includes(s.log.Lineage(), name) && !wentOnElsewhere
+}
+
+// hasFinishedLocked reports whether the tally proves that the sink has dealt with a record of one of its sources.
+func (s *Shard) hasFinishedLocked(source record.Source, pos wab.Position) bool {
+	isFinished := s.finishedLocked().Has(pos) || s.Received(source, pos)
+	mayBeSkipped := s.tally.Ranges(tally.Unreadable, tally.Mixed, tally.Damaged, tally.Uncounted).Has(pos)
+	return isFinished && s.tally.Covers(source, pos) && !mayBeSkipped
 }
 
 // requeueSome requeues as many of the first letters as fit, and returns their number.

@@ -7,7 +7,6 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/internal/storage/tally"
-	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -40,17 +39,12 @@ func (s *Stored) Close() {
 // Undelivered counts the letters that can be read. The iterators report those that cannot.
 func (s *Stored) Undelivered() Undelivered { return OfRemoved(s.store) }
 
-// Has reports whether the store has a letter with that id.
-func (s *Stored) Has(id record.ID) bool { return s.store.Has(id) }
-
 // All iterates over the letters of all kinds, in no particular order. Damage and missing keys are errors.
 func (s *Stored) All() iter.Seq2[deadletter.Letter, error] { return s.store.List() }
 
 // InLogOrder is like All, by shard and in the order of the log.
-func (s *Stored) InLogOrder() iter.Seq2[deadletter.Letter, error] { return inLogOrder(s.store) }
-
-func inLogOrder(store *deadletter.Store) iter.Seq2[deadletter.Letter, error] {
-	return store.InLogOrder(deadletter.Dead, deadletter.Requeued, deadletter.Failed, deadletter.Blocked,
+func (s *Stored) InLogOrder() iter.Seq2[deadletter.Letter, error] {
+	return s.store.InLogOrder(deadletter.Dead, deadletter.Requeued, deadletter.Failed, deadletter.Blocked,
 		deadletter.Spilled)
 }
 

@@ -15,7 +15,7 @@ type Undelivered struct {
 	shards  []shardBacklog
 	letters deadletter.Stats
 	locked  int64 // letters that need a missing key
-	removed bool  // the sink is no longer configured, so all its letters wait for other sinks
+	removed bool  // the sink is no longer configured, so its spilled records count as parked
 }
 
 // shardBacklog has the counts of one shard.
@@ -85,7 +85,7 @@ func (s *Shard) countLocked() shardBacklog {
 	return b
 }
 
-// OfRemoved returns what a sink that is no longer configured has left. It has no cursor, so those are only letters.
+// OfRemoved returns the letters that a sink has left which is no longer configured.
 func OfRemoved(letters *deadletter.Store) Undelivered {
 	return Undelivered{letters: letters.Stats(), removed: true}
 }

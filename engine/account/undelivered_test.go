@@ -1,18 +1,12 @@
 package account
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
-	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
-	"github.com/weir-agent/weir/internal/storage/cursorfile"
-	"github.com/weir-agent/weir/internal/storage/lineage"
-	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
-	"github.com/weir-agent/weir/wab/record"
 )
 
 func at(index uint64) wab.Position { return wab.Position{Segment: 1, Index: index} }
@@ -66,101 +60,6 @@ func TestParkedRecordsAreToSendButNotBacklog(t *testing.T) {
 		u := a.Undelivered()
 		if u.ToSend() != toSend || u.HasWork() != (toSend > 0) || u.Backlog(0) != (Backlog{}) || u.Queue().Records != 10 {
 			t.Errorf("kind %d: %d to send, the backlog %+v, and the queue %+v", kind, u.ToSend(), u.Backlog(0), u.Queue())
-		}
-	}
-}
-
-func TestOnlyProofKeepsALetterFromASuccessor(t *testing.T) {
-	const run = 0x00112233445566aa
-	letter := deadletter.Letter{}
-	letter.Segment, letter.Index, letter.Source = "shard_00/seg_00000001-00112233445566aa.wab.sealed", 5, 1
-	cursor := func(change func(*cursorfile.State, *tally.Tally)) map[int]cursorfile.State {
-		st, t := cursorfile.State{Next: at(9), Routes: []cursorfile.Route{{Source: 1}}}, tally.Tally{From: at(1)}
-		t.AddRun(run)
-		t.Sources = hashOf(record.SetOf(1))
-		change(&st, &t)
-		st.Note = t.Note()
-		return map[int]cursorfile.State{0: st}
-	}
-	finished := cursor(func(*cursorfile.State, *tally.Tally) {})
-	// recovered is the cursor of a later run, which found a segment of a run that was killed before it saved a tally.
-	recovered := func(number, writer, records uint64) map[int]cursorfile.State {
-		const laterRun = 7
-		found := lineage.Segment{Name: segfile.Name{Number: number, Run: writer}, Records: records}
-		return cursor(func(st *cursorfile.State, t *tally.Tally) {
-			t.Runs = []uint64{laterRun}
-			st.Lineage = lineage.New(lineage.Past{}, []lineage.Segment{found}, laterRun)
-		})
-	}
-	keyed := drain.Options{OrderKey: "{.key}"}
-	strict := drain.Options{OrderKey: "{.key}", NeverOvertake: true}
-	type kinds = []deadletter.Kind
-	waiting := kinds{deadletter.Requeued, deadletter.Failed, deadletter.Blocked, deadletter.Spilled}
-
-	for name, tc := range map[string]struct {
-		opts   drain.Options
-		former map[int]cursorfile.State
-		inLog  bool
-		gets   kinds
-	}{
-		"a new sink":                 {opts: keyed, gets: waiting},
-		"one that never overtakes":   {opts: strict, gets: append(kinds{deadletter.Dead}, waiting...)},
-		"it has the record in a log": {opts: strict, inLog: true},
-		"it has finished the record": {opts: strict, former: finished},
-		"and keeps no order":         {former: finished, gets: kinds{deadletter.Requeued}},
-		"it has discarded the record": {
-			opts: keyed, gets: kinds{deadletter.Requeued},
-			former: cursor(func(_ *cursorfile.State, t *tally.Tally) {
-				t.Add(tally.Outcome{Kind: tally.Discarded, Records: 1, Ranges: tally.Ranges{tally.Run(at(5), 1)}}, 0)
-			}),
-		},
-		"it has forgotten what became of the record": {
-			opts: keyed, gets: kinds{deadletter.Requeued},
-			former: cursor(func(_ *cursorfile.State, t *tally.Tally) {
-				t.Add(tally.Outcome{Kind: tally.Mixed, Ranges: tally.Ranges{tally.Run(at(5), 1)}}, 0)
-			}),
-		},
-		"it was added later": {
-			opts: keyed, gets: waiting, former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.From = at(6) }),
-		},
-		"it has gained another source since": {
-			opts:   keyed,
-			former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.Reroute(record.SetOf(1), record.SetOf(1, 2), at(6)) }),
-		},
-		"it has gained this source since": {
-			opts: keyed, gets: waiting,
-			former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.Reroute(record.SetOf(2), record.SetOf(1, 2), at(6)) }),
-		},
-		"it had other sources": {
-			opts: keyed, gets: waiting, former: cursor(func(st *cursorfile.State, t *tally.Tally) {
-				st.Routes[0].Source = 2
-				t.Sources = hashOf(record.SetOf(2))
-			}),
-		},
-		"a crash has left its new routes with the old tally": {
-			opts: keyed, gets: waiting,
-			former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.Sources = hashOf(record.SetOf(2)) }),
-		},
-		"its cursor is before the record": {
-			opts: keyed, gets: waiting, former: cursor(func(st *cursorfile.State, _ *tally.Tally) { st.Next = at(5) }),
-		},
-		"the record is from another directory": {
-			opts: keyed, gets: waiting, former: cursor(func(_ *cursorfile.State, t *tally.Tally) { t.Runs = []uint64{7} }),
-		},
-		"the record's run was killed early":  {opts: keyed, former: recovered(1, run, 5)},
-		"a copy of its segment was shorter":  {opts: keyed, former: recovered(1, run, 4), gets: waiting},
-		"another run wrote its number there": {opts: keyed, former: recovered(1, run+1, 5), gets: waiting},
-	} {
-		successor := NewSuccessor(record.SetOf(1), tc.opts, tc.former, tally.SourceBits{},
-			func(*deadletter.Letter) bool { return tc.inLog })
-		other := NewSuccessor(record.SetOf(2), strict, nil, tally.SourceBits{}, func(*deadletter.Letter) bool { return false })
-		for _, kind := range append(kinds{deadletter.Dead}, waiting...) {
-			got := transfer(letter.As(kind), []*Successor{successor, other})
-			wantsIt := slices.Contains(tc.gets, kind)
-			stays := kind == deadletter.Dead && !wantsIt
-			if slices.Equal(got.To, []int{0}) != wantsIt || len(got.To) > 1 || got.Stays != stays {
-				t.Errorf("%s: a letter of kind %d goes to %v, and stays: %t", name, kind, got.To, got.Stays)
-			}
 		}
 	}
 }

@@ -252,9 +252,7 @@ func (w *Waiting) AccountsFor(c Copied) bool {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// A backfill does not count here, because it proves only what other sinks had left.
-	own := tally.Tally{From: s.tally.From, Coverages: s.tally.Coverages}
-	isForgotten := func(source record.Source) bool { return !own.Covers(source, gone[0].From) }
+	isForgotten := func(source record.Source) bool { return !s.tally.Covers(source, gone[0].From) }
 	unproven := tally.Union(s.damagedLocked(), s.tally.Ranges(tally.Mixed))
 	keyHidesLetters := a.shards[0].tally.Store.Locked > 0
 	if keyHidesLetters {

@@ -24,6 +24,8 @@ type Consumer struct {
 
 	fileLock chan struct{} // capacity 1; send to lock, receive to unlock
 	file     cursorfile.File
+	// isRemoved is true once Group.Remove has closed the file. It is guarded by fileLock.
+	isRemoved bool
 }
 
 // start sets the consumer's starting position to st. stored is what its file has.
@@ -137,6 +139,9 @@ func (c *Consumer) store() error {
 		return wab.ErrClosed
 	}
 	defer func() { <-c.fileLock }()
+	if c.isRemoved {
+		return nil
+	}
 	c.shard.mu.Lock()
 	st := cursorfile.State{
 		Next: c.at.Next, Highest: c.at.Next.Segment, Marks: slices.Clone(c.at.Marks), Finished: c.at.Finished,
@@ -157,6 +162,19 @@ func (c *Consumer) store() error {
 		return err
 	}
 	return nil
+}
+
+// closeFile ends the saves. It returns false if the group is closed.
+func (c *Consumer) closeFile() bool {
+	select {
+	case c.fileLock <- struct{}{}:
+	case <-c.group.closed:
+		return false
+	}
+	defer func() { <-c.fileLock }()
+	c.isRemoved = true
+	c.group.failed(c.name, c.shard.number, c.file.Close())
+	return true
 }
 
 // NewReader calls wab.Shard.NewReader.

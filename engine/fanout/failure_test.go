@@ -2,7 +2,6 @@ package fanout
 
 import (
 	"errors"
-	"slices"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -49,30 +48,22 @@ func TestACursorThatCannotBeStoredIsReportedAndRetried(t *testing.T) {
 	})
 }
 
-// A consumer that inherits a backlog goes back for it. Until that is stored, only the removed consumer's
-// cursor says that there is such a backlog.
-func TestARemovedCursorStaysUntilTheOthersAreStored(t *testing.T) {
-	const removed = "shard_00/" + filePrefix + "old"
-	for _, fault := range []vfstest.Fault{failCursorOf("new"), {Kinds: vfstest.Remove, Name: removed, Err: syscall.EIO}} {
-		disk := vfstest.NewDisk()
-		r := mustOpen(t, disk, newLedger(), "old")
-		r.push(3)
-		r.deliver("old", 1)
-		if err := r.group.Close(); err != nil {
-			t.Fatal(err)
-		}
-		faults := vfstest.NewInjector(disk)
-		faults.Add(fault)
-		var reported atomic.Bool
-		r.group = Open(Options{
-			FS: faults, Log: r.log, Names: []string{"new"}, Failed: func(string, int, error) { reported.Store(true) },
-		})
-		if !slices.Contains(disk.Names(), removed) || !reported.Load() {
-			t.Errorf("after %v: the files are %v; reported: %t", faults.Fired(), disk.Names(), reported.Load())
-		}
-		faults.Clear()
-		r.close()
+func TestACursorThatCannotBeRemovedIsReported(t *testing.T) {
+	disk := vfstest.NewDisk()
+	r := mustOpen(t, disk, newLedger(), "old")
+	if err := r.group.Close(); err != nil {
+		t.Fatal(err)
 	}
+	faults := vfstest.NewInjector(disk)
+	faults.Add(vfstest.Fault{Kinds: vfstest.Remove, Name: "shard_00/" + filePrefix + "old", Err: syscall.EIO})
+	var reported atomic.Bool
+	r.group = Open(Options{
+		FS: faults, Log: r.log, Names: []string{"new"}, Failed: func(string, int, error) { reported.Store(true) },
+	})
+	if !reported.Load() {
+		t.Errorf("nothing is reported after %v", faults.Fired())
+	}
+	r.close()
 }
 
 func TestTheLogsCursorIsNotStoredAheadOfANote(t *testing.T) {

@@ -10,17 +10,15 @@
 //
 //	consumer's file                   starting position
 //	intact                            the stored position or the log's cursor, whichever is later
-//	intact, but without a source      the log's cursor for that source, and as above for the others
-//	missing, damaged or unreadable    the log's cursor: records may repeat, but none is skipped
-//	name not in Options.Names         none: the file is removed and reported
+//	intact, but without a source      Options.JoinAt for that source, and as above for the others
+//	missing, damaged or unreadable    Options.JoinAt, which by default is the log's cursor
+//	name not in Options.Names         none: the file is removed
 //
-// A new or renamed consumer therefore gets every record that is still pending for any other
-// consumer. The log's cursor is never ahead of a consumer's in-memory cursor, and the log numbers
-// new segments above every consumer's stored position. So a stored position cannot be past a record
-// that its consumer takes and has not received.
+// The log's cursor is never ahead of a consumer's in-memory cursor, and the log numbers new segments
+// above every consumer's stored position. So a stored position cannot be past a record that its
+// consumer takes and has not received.
 //
-// Releases up to 5388857 stored no sources. Such a file is taken to have the consumer's present
-// ones, unless a consumer with a backlog is removed at the same time: then it counts as missing.
+// Releases up to 5388857 stored no sources. Such a file is taken to have the consumer's present ones.
 package fanout
 
 import (
@@ -32,7 +30,6 @@ import (
 
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/storage/cursorfile"
-	"github.com/weir-agent/weir/internal/storage/cursorplan"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -55,6 +52,9 @@ type Options struct {
 	// Sources holds the sources that each consumer takes, by name; default all. It must agree with the
 	// consumer's drain.Options.SourceSet.
 	Sources map[string]record.SourceSet
+	// JoinAt, if not nil, returns where a consumer begins with the sources that its file does not have. It must not be
+	// after a record that the consumer needs. end is where the shard gets new records.
+	JoinAt func(name string, shard int, end wab.Position) wab.Position
 	// Failed, if not nil, is called when a cursor cannot be read, stored or removed. No records are
 	// lost, and failed stores are retried.
 	Failed func(name string, shard int, err error)
@@ -67,17 +67,10 @@ type Options struct {
 type Group struct {
 	opts    Options
 	shards  []*shard
-	removed []Removed
 	changed chan struct{} // capacity 1; signaled when a cursor moves
 	stop    chan struct{} // closed when Close starts; only Close stores cursors after that
 	closed  chan struct{} // closed just before the files are closed
 	wg      sync.WaitGroup
-}
-
-// Removed describes a consumer from an earlier run that is no longer configured.
-type Removed struct {
-	Name    string
-	Records int64 // records it never received
 }
 
 // Open loads each consumer's position in the log. Close the group before the log.
@@ -93,45 +86,65 @@ func Open(o Options) *Group {
 
 func (g *Group) openShard(log *wab.Shard) *shard {
 	s := &shard{log: log, number: log.Stats().Shard}
-	entries, err := g.opts.FS.ReadDir(segfile.ShardDir(s.number))
-	g.failed("", s.number, err)
 	oldest, _ := log.Cursor()
-	found := cursorplan.Shard{
-		Oldest: oldest, Stored: map[string]cursorfile.State{},
-		HasBacklog: func(from wab.Position) bool { return log.BacklogFrom(from).Records > 0 },
-	}
-	var removed []string
-	for _, e := range entries {
-		if name, ok := strings.CutPrefix(e.Name, filePrefix); ok && !slices.Contains(g.opts.Names, name) {
-			removed = append(removed, name)
-			found.Stored[name] = g.noteRemoved(s, name)
-		}
-	}
-	sources := map[string]record.SourceSet{}
 	for _, name := range g.opts.Names {
 		c := &Consumer{group: g, shard: s, name: name, fileLock: make(chan struct{}, 1), file: g.file(s.number, name)}
-		found.Stored[name], err = c.file.Load()
+		stored, err := c.file.Load()
 		g.failed(name, s.number, err)
-		sources[name] = g.opts.Sources[name]
+		join := oldest
+		if g.opts.JoinAt != nil {
+			join = g.opts.JoinAt(name, s.number, possibleEnd(log))
+		}
+		c.start(stored, Start(stored, g.opts.Sources[name], oldest, join))
 		s.consumers = append(s.consumers, c)
 	}
-	starts, inherits := found.Starts(sources)
-	for _, c := range s.consumers {
-		c.start(found.Stored[c.name], starts[c.name])
-		if inherits && c.store() != nil {
-			removed = nil // their files are the reason for c's position, so they stay until it is stored
+	log.BeforeCursorSave(s.storeConsumers)
+	entries, err := g.opts.FS.ReadDir(segfile.ShardDir(s.number))
+	g.failed("", s.number, err)
+	for _, e := range entries {
+		if name, ok := strings.CutPrefix(e.Name, filePrefix); ok && !slices.Contains(g.opts.Names, name) {
+			g.removeFile(s.number, name)
 		}
 	}
-	log.BeforeCursorSave(s.storeConsumers)
-	for _, name := range removed {
-		g.failed(name, s.number, vfs.RemoveAny(g.opts.FS, g.file(s.number, name).Name))
-	}
-	// After a kill, or without a removed consumer, the log's cursor may be behind them all. No
-	// consumer may ever move again to say so, least of all if the log is full.
-	if at, _ := log.Cursor(); len(s.consumers) > 0 && at.Before(s.lowestLocked()) {
-		log.Confirm(s.lowestLocked(), nil)
-	}
+	s.followSlowest()
 	return s
+}
+
+// Start returns the state with which a consumer starts in a shard. stored is what its file has, and oldest is the log's
+// cursor. join is as Options.JoinAt returns it.
+func Start(stored cursorfile.State, sources record.SourceSet, oldest, join wab.Position) cursorfile.State {
+	if join.Before(oldest) {
+		join = oldest
+	}
+	if stored.Next == (wab.Position{}) && len(stored.Routes) == 0 {
+		stored.Next = join
+	}
+	// The log's cursor moves to the start of the next segment by itself, without passing a record.
+	if stored.Next.Before(oldest) && oldest.Index > 1 {
+		stored.Note.Stale = true
+	}
+	return stored.RerouteFrom(sources, oldest, join)
+}
+
+// Remove ends a consumer, and removes its files. The log then no longer keeps records for it.
+func (g *Group) Remove(name string) {
+	for _, c := range g.Consumers(name) {
+		s := c.shard
+		if !c.closeFile() {
+			return
+		}
+		g.removeFile(s.number, name)
+		s.mu.Lock()
+		s.consumers = slices.DeleteFunc(slices.Clone(s.consumers), func(other *Consumer) bool { return other == c })
+		s.mu.Unlock()
+		s.followSlowest()
+	}
+}
+
+// removeFile syncs the removal, because a cursor that came back would claim all later records.
+func (g *Group) removeFile(shard int, name string) {
+	err := vfs.RemoveAny(g.opts.FS, g.file(shard, name).Name)
+	g.failed(name, shard, errors.Join(err, g.opts.FS.SyncDir(segfile.ShardDir(shard))))
 }
 
 // file returns the cursor file of a consumer.
@@ -145,34 +158,14 @@ func (g *Group) failed(name string, shard int, err error) {
 	}
 }
 
-// noteRemoved adds a consumer that is no longer configured to Removed, and returns its cursor.
-func (g *Group) noteRemoved(s *shard, name string) cursorfile.State {
-	file := g.file(s.number, name)
-	st, err := file.Load() // on failure, the whole backlog is counted
-	next, _ := s.log.Cursor()
-	if next.Before(st.Next) {
-		next = st.Next
-	}
-	records := s.log.BacklogFrom(next).Records
-	g.failed(name, s.number, errors.Join(err, file.Close()))
-	i := slices.IndexFunc(g.removed, func(r Removed) bool { return r.Name == name })
-	if i < 0 {
-		i = len(g.removed)
-		g.removed = append(g.removed, Removed{Name: name})
-	}
-	g.removed[i].Records += records
-	return st
-}
-
-// Removed returns the consumers whose cursors Open removed.
-func (g *Group) Removed() []Removed { return g.removed }
-
 // Consumers returns the named consumer's view of each shard, in shard order.
-func (g *Group) Consumers(name string) []*Consumer {
-	i := slices.Index(g.opts.Names, name)
-	all := make([]*Consumer, len(g.shards))
-	for n, s := range g.shards {
-		all[n] = s.consumers[i]
+func (g *Group) Consumers(name string) (all []*Consumer) {
+	for _, s := range g.shards {
+		for _, c := range s.list() {
+			if c.name == name {
+				all = append(all, c)
+			}
+		}
 	}
 	return all
 }
@@ -203,7 +196,7 @@ func (g *Group) signal() {
 func (g *Group) store() error {
 	var errs []error
 	for _, s := range g.shards {
-		for _, c := range s.consumers {
+		for _, c := range s.list() {
 			errs = append(errs, c.store())
 		}
 	}
@@ -221,7 +214,7 @@ func (g *Group) closeFiles() error {
 	close(g.closed)
 	var errs []error
 	for _, s := range g.shards {
-		for _, c := range s.consumers {
+		for _, c := range s.list() {
 			c.fileLock <- struct{}{} // never released
 			errs = append(errs, c.file.Close())
 		}
@@ -231,17 +224,33 @@ func (g *Group) closeFiles() error {
 
 // shard is a shard of the log with its consumers.
 type shard struct {
-	log       *wab.Shard
-	number    int
-	consumers []*Consumer
+	log    *wab.Shard
+	number int
 
-	mu sync.Mutex // guards every consumer's position
+	mu        sync.Mutex  // guards every consumer's position too
+	consumers []*Consumer // replaced after Open, never modified
+}
+
+func (s *shard) list() []*Consumer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.consumers
+}
+
+// followSlowest moves the log's cursor if that is behind all consumers, as after a kill or a removal. No consumer may
+// ever move again to say so, least of all if the log is full.
+func (s *shard) followSlowest() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if at, _ := s.log.Cursor(); len(s.consumers) > 0 && at.Before(s.lowestLocked()) {
+		s.log.Confirm(s.lowestLocked(), nil)
+	}
 }
 
 // storeConsumers keeps the log's stored cursor from passing that of a consumer with a note. After a crash, the
 // consumer would go on from there, and its note would lack the records in between.
 func (s *shard) storeConsumers() {
-	for _, c := range s.consumers {
+	for _, c := range s.list() {
 		if len(c.Note().Data) > 0 {
 			_ = c.StoreCursor() // it reports its own failure, which must not keep the log from freeing space
 		}

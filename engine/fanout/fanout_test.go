@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -166,7 +167,7 @@ func TestEachConsumerResumesAtItsCursor(t *testing.T) {
 	r.close()
 }
 
-// A new consumer gets every record still pending for another. A removed consumer is reported and no
+// A new consumer gets every record still pending for another. A consumer that is left out no
 // longer retains records.
 func TestAddAndRemoveConsumers(t *testing.T) {
 	disk, led := vfstest.NewDisk(), newLedger()
@@ -177,21 +178,12 @@ func TestAddAndRemoveConsumers(t *testing.T) {
 	r.close()
 
 	r = mustOpen(t, disk, led, "fast", "new")
-	if got := r.group.Removed(); len(got) != 1 || got[0] != (Removed{"slow", 30}) {
-		t.Errorf("removed %v, want slow with 30 records", got)
-	}
 	if got := r.group.Consumers("new")[0].Stats().BacklogRecords; got != 30 {
 		t.Errorf("the new consumer has a backlog of %d records, want 30", got)
 	}
 	r.deliver("new", 30)
 	if left := r.log.Shards()[0].Stats().BacklogRecords; left != 0 {
 		t.Errorf("the log keeps %d records for a consumer that is gone", left)
-	}
-	r.close()
-
-	r = mustOpen(t, disk, led, "fast", "new")
-	if got := r.group.Removed(); len(got) != 0 {
-		t.Errorf("removed %v again", got)
 	}
 	r.close()
 }
@@ -393,24 +385,26 @@ func TestRemovingADeadConsumerFreesAFullLog(t *testing.T) {
 	})
 }
 
-// A cursor of a release that stored no sources may have passed over what a removed consumer was to get.
-func TestCursorWithoutSourcesInheritsABacklog(t *testing.T) {
-	for want, names := range map[int64][]string{0: {"fast", "slow"}, 20: {"fast"}} {
-		disk, led := vfstest.NewDisk(), newLedger()
-		r := mustOpen(t, disk, led, "fast", "slow")
-		r.push(20)
-		r.deliver("fast", 20)
-		file := r.group.file(0, "fast")
-		r.close()
-		st, err := file.Load()
-		st.Routes = nil
-		if err := errors.Join(err, file.Save(st), file.Save(st), file.Close()); err != nil {
-			t.Fatal(err)
-		}
-		r = mustOpen(t, disk, led, names...)
-		if got := r.group.Consumers("fast")[0].Stats().BacklogRecords; got != want {
-			t.Errorf("with %q: a backlog of %d records, want %d", names, got, want)
-		}
-		r.close()
+func TestARemovedConsumerFreesTheLogAndStaysAwayAfterAPowerCut(t *testing.T) {
+	disk := vfstest.NewDisk()
+	r := mustOpen(t, disk, newLedger(), "fast", "slow")
+	defer r.close()
+	r.push(20)
+	r.deliver("fast", 20)
+	slow := r.group.Consumers("slow")[0]
+	if err := errors.Join(slow.StoreCursor(), disk.SyncDir("shard_00")); err != nil {
+		t.Fatal(err)
+	}
+	r.group.Remove("slow")
+	slow.Confirm(slow.Cursor())
+	if err := slow.StoreCursor(); err != nil {
+		t.Error(err)
+	}
+	if left := r.log.Shards()[0].Stats().BacklogRecords; left != 0 {
+		t.Errorf("the log keeps %d records", left)
+	}
+	names := slices.Concat(disk.Names(), disk.Image(vfstest.Choice{Keep: vfstest.KeepNone}).Names())
+	if slices.Contains(names, "shard_00/cursor.slow") {
+		t.Errorf("the files are %v", names)
 	}
 }

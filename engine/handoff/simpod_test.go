@@ -160,8 +160,8 @@ func (p *pod) describeSinks(table *opening.Table) (all []engine.Sink) {
 			return table.Wrap(endpointSink{e, p}), o, nil
 		}
 		all = append(all, engine.Sink{
-			Name: e.name, Cursor: e.name, OrderKey: p.w.orderKey, Open: open,
-			Sources: record.SetOf(ofProducer, ofOutbox, ofFirstAdoption+record.Source(i)),
+			Name: e.name, Cursor: e.name, Open: open,
+			Selects: record.SetOf(ofProducer, ofOutbox, ofFirstAdoption+record.Source(i)),
 		})
 	}
 	return all

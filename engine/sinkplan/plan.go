@@ -3,18 +3,18 @@
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
 //
-// A sink continues if it keeps its cursor, its finished ranges, its tally and its dead-letter queue (DLQ). It then gets
-// no record twice. These are the cases:
+// The rule is that what waits for a sink stays with that sink. A sink continues if it keeps its cursor, its finished
+// ranges, its tally and its dead-letter queue (DLQ). It then gets no record twice. These are the cases:
 //
-//	the configured sink                                       is        and starts
-//	has the name of a stored sink, as [sink] or as [[sink]]   Kept      where it stopped
-//	has a new name, and the target of one sink that is gone   Renamed   where that sink stopped
-//	is any other                                              Added     at the log's cursor, with a new balance
+//	the configured sink                                  is        and starts
+//	has the name of a stored sink                        Kept      where it stopped
+//	does so, but has swapped that name with another      Kept      nowhere: it is held
+//	has a new name, and the identity of one that is gone Renamed   where that sink stopped
+//	is any other                                         Added     where the slowest configured sink is
 //
-// A stored sink that no configured sink continues is removed. Its letters go to the sinks that take their source.
+// A stored sink that no configured sink continues is Removed. It keeps its cursor for as long as records wait for it.
 //
-// A sink that is added, or gains a source, may lack earlier records that wait in the DLQs of the other sinks. If it
-// keeps an order, it gets copies of those; package account says of which.
+// A sink takes the sources that it selects, and those of an earlier configuration that it had; see Configured.Keeps.
 package sinkplan
 
 import (
@@ -24,6 +24,7 @@ import (
 
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/storage/cursorfile"
+	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -31,23 +32,49 @@ import (
 // Cursors has the cursors of one sink, by shard.
 type Cursors = map[int]cursorfile.State
 
+// Traits is what a later start must know about a sink, when its settings may be gone.
+type Traits struct {
+	// Target is a digest of the sink's destination, and Selection one of the sources and paths that it selects. Together
+	// they are its identity. A sink without a Target is never taken for a renamed sink.
+	Target    string `json:"target"`
+	Selection string `json:"selection,omitempty"`
+	// MaySkip says that the sink is to lose records rather than fill the log.
+	MaySkip bool `json:"may_skip,omitempty"`
+}
+
 // Configured describes a sink of the configuration.
 type Configured struct {
 	Name string
+	Traits
 	// IsOnly is set for a [sink] section and for a spool, which deliver from the log's own cursor where they can.
-	IsOnly  bool
-	Sources record.SourceSet
-	// Target is a digest of the sink's type and destination. A sink without one is never taken for a renamed sink.
-	Target   string
-	OrderKey string
+	IsOnly bool
+	// Selects has the sources of which the sink selects every record.
+	Selects record.SourceSet
+	// Keeps has further sources, which the configuration no longer has. The sink takes those of them that it had.
+	Keeps tally.SourceBits
 	// IsHeld says that the sink delivers nothing in this run.
 	IsHeld bool
+}
+
+// sourcesOnLog returns the sources of a sink that delivers from the log's cursor, which has had them all.
+func (c *Configured) sourcesOnLog() record.SourceSet {
+	return tally.BitsOf(c.Selects).With(c.Keeps).Set()
+}
+
+// Routes says what the numbers of the sources stand for in this run.
+type Routes struct {
+	// Fresh has the numbers that get a new meaning at this start. No sink has had them, whatever its cursor says.
+	Fresh tally.SourceBits
+	// Unused has the numbers that no record can have.
+	Unused tally.SourceBits
+	// Copies has the sources whose originals are elsewhere. No sink loses their records, or keeps them once it is removed.
+	Copies tally.SourceBits
 }
 
 // Origin says how a sink relates to those of the last run.
 type Origin uint8
 
-// The rows of the table in the package comment.
+// The origins in the table of the package comment.
 const (
 	Added Origin = iota
 	Kept
@@ -59,11 +86,12 @@ type Doubt uint8
 
 // The reasons for a doubt.
 const (
-	NoDoubt       Doubt = iota
-	TargetUnknown       // the last run stored no targets, as releases before 1.8.0 do not
-	Ambiguous           // several new sinks, or several that are gone, have that target
-	QueueInUse          // an earlier sink of the new name has left letters
-	Unreadable          // some cursors cannot be read or stored
+	NoDoubt         Doubt = iota
+	IdentityUnknown       // the last run did not store the whole identity, as releases before 1.9.0 do not
+	OtherSelection        // a sink that is gone has that target, but selected other sources or paths
+	Ambiguous             // several new sinks, or several that are gone, have that identity
+	QueueInUse            // an earlier sink of the new name has left letters
+	Unreadable            // some cursors cannot be read or stored
 )
 
 // Sink is the plan for one configured sink.
@@ -73,9 +101,12 @@ type Sink struct {
 	// Was is the name of the sink that it continues, or "".
 	Was   string
 	Doubt Doubt
-	// TakesTargetOf names another sink that had this sink's target, and has it no longer, as after a swap of names.
-	// The records that waited for that sink follow its name, so the target does not get them.
-	TakesTargetOf string
+	// HasIdentityOf names the sink with which this one has swapped its name, or is "". The records that wait under its
+	// name are then for another destination, so it is held, and keeps its stored sources and traits.
+	HasIdentityOf string
+	// Sources has the sources that the sink takes in this run, and Loses those whose waiting records it gives up.
+	Sources record.SourceSet
+	Loses   tally.SourceBits
 	// Former has the cursors that continue, each with its finished ranges and its tally.
 	Former Cursors
 	// Cursor names the cursor from which the sink delivers in this run. It may be datadir.LogCursor.
@@ -85,22 +116,31 @@ type Sink struct {
 	// ReturnsToLog says that the sink's named cursors become those of the log.
 	ReturnsToLog bool
 
-	// Gains has the sources whose earlier records the sink has not had, in any shard.
-	Gains tally.SourceBits
-	// CopiesFrom names the configured sinks whose letters of a gained source it may get copies of.
-	CopiesFrom []string
-	// MayBeRenamed is set for an added sink while a named sink is removed. Its endpoint may then have had the
-	// records that it would copy, so CopiesFrom lacks the sinks whose copies would not end on the newest record.
-	MayBeRenamed bool
+	// mayHaveRecords says that records in the log may wait for an added sink already.
+	mayHaveRecords bool
+	// isUnchanged says that the sink continues with the selection and the sources that it had.
+	isUnchanged bool
 }
+
+// Removed is the plan for a sink that is no longer configured.
+type Removed struct {
+	Name    string
+	MaySkip bool
+	// Sources has the sources whose records may wait for it in the log. If there are none, it has only its DLQ.
+	Sources tally.SourceBits
+	// Former and LeavesLog are as in Sink.
+	Former    Cursors
+	LeavesLog []int
+}
+
+// HasCursor reports whether the sink keeps a cursor until the engine knows that nothing waits for it.
+func (r *Removed) HasCursor() bool { return !r.Sources.IsEmpty() }
 
 // Plan says what becomes of every sink.
 type Plan struct {
-	Sinks []Sink // in the order of the configuration
-	// Removed has the cursors of the sinks that end now, by their names.
-	Removed map[string]Cursors
-	// RemovedQueues names the DLQs that belong to no configured sink, also those of earlier changes.
-	RemovedQueues []string
+	Sinks   []Sink    // in the order of the configuration
+	Removed []Removed // in the order of their names; it includes those of earlier changes
+	Routes  Routes
 	// Unfinished lists the cursors of a rename that a crash has interrupted. They are settled before anything else.
 	Unfinished []Move
 	// ChangesNothing is set if the only sink is held. The stored sinks then stay as they are for a later run.
@@ -110,97 +150,148 @@ type Plan struct {
 }
 
 // Make returns the plan for a start with the configured sinks, of which there is at least one.
-func Make(stored Stored, configured []Configured) Plan {
+func Make(stored Stored, configured []Configured, routes Routes) Plan {
 	former := stored.sinks()
-	plan := Plan{Removed: map[string]Cursors{}, Unfinished: stored.unfinished()}
 	if first := configured[0]; first.IsOnly && first.IsHeld {
 		return planForHeldSink(stored, former[first.Name], first)
 	}
-
+	plan := Plan{Routes: routes, Unfinished: stored.unfinished()}
 	isConfigured := func(name string) bool {
 		return slices.ContainsFunc(configured, func(c Configured) bool { return c.Name == name })
 	}
+	isStored := func(c Configured) bool { return former[c.Name] != nil }
 	gone := slices.DeleteFunc(slices.Sorted(maps.Keys(former)), isConfigured)
-	fresh := slices.DeleteFunc(slices.Clone(configured), func(c Configured) bool { return former[c.Name].exists() })
+	fresh := slices.DeleteFunc(slices.Clone(configured), isStored)
+	isUnassigned := stored.backlogIsUnassigned(former)
 	for _, c := range configured {
 		s := Sink{Configured: c, Origin: Kept, Was: c.Name}
-		if !former[c.Name].exists() {
+		if isStored(c) {
+			s.HasIdentityOf = stored.findSwap(c, configured, former)
+		} else {
 			s.Origin, s.Was, s.Doubt = stored.findRename(c, fresh, gone)
+			if isUnassigned && !stored.Queues[datadir.DefaultSink].HasLetters { // nothing stays under the old name
+				s.Doubt = NoDoubt
+			}
+			// A run leaves an empty DLQ if it could store neither the sink's cursor nor the roster.
+			queue, hasQueue := stored.Queues[c.Name]
+			s.mayHaveRecords = isUnassigned || hasQueue && !queue.HasLetters
 		}
-		if s.Origin != Renamed && s.Doubt == NoDoubt {
-			s.TakesTargetOf = stored.findFormerOwner(c, configured, former)
-		}
-		s.placeCursor(former[s.Was])
+		s.chooseSources(former[s.Was], stored.Roster.Find(s.Was), routes)
 		plan.Sinks = append(plan.Sinks, s)
 	}
 
-	removesNamedSink := false
-	for name, was := range former {
-		if !plan.continues(name) {
-			plan.Removed[name] = was.cursors
-			removesNamedSink = removesNamedSink || len(was.onLog) < len(was.cursors)
-		}
-	}
-	for i := range plan.Sinks {
-		s := &plan.Sinks[i]
-		s.MayBeRenamed = s.Origin == Added && removesNamedSink
-		s.planCopies(configured)
-	}
-	for _, name := range slices.Sorted(maps.Keys(stored.Queues)) {
+	names := slices.Concat(gone, slices.Collect(maps.Keys(stored.Queues)))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
 		if !isConfigured(name) && !plan.continues(name) {
-			plan.RemovedQueues = append(plan.RemovedQueues, name)
+			plan.remove(name, former[name], stored.Roster.Find(name), isUnassigned)
 		}
 	}
-	plan.Roster = stored.Roster.next(plan.Sinks)
+	sharesLog := slices.ContainsFunc(plan.Removed, func(r Removed) bool { return r.HasCursor() })
+	for i := range plan.Sinks {
+		plan.Sinks[i].placeCursor(former[plan.Sinks[i].Was], sharesLog)
+	}
+	plan.Roster = stored.Roster.next(&plan)
 	return plan
 }
 
-func planForHeldSink(stored Stored, was formerSink, c Configured) Plan {
-	s := Sink{Configured: c, Cursor: datadir.LogCursor}
-	if was.exists() && len(was.onLog) == len(was.cursors) {
+func planForHeldSink(stored Stored, was *formerSink, c Configured) Plan {
+	s := Sink{Configured: c, Sources: c.sourcesOnLog(), Cursor: datadir.LogCursor}
+	if was != nil && !was.hasNamedCursors() {
 		s.Origin = Kept
 		s.Was = c.Name
 		s.Former = was.cursors
 	}
-	others := slices.DeleteFunc(slices.Sorted(maps.Keys(stored.Queues)), func(name string) bool { return name == c.Name })
-	return Plan{Sinks: []Sink{s}, RemovedQueues: others, ChangesNothing: true, Roster: stored.Roster}
+	plan := Plan{Sinks: []Sink{s}, ChangesNothing: true, Roster: stored.Roster}
+	for _, name := range slices.Sorted(maps.Keys(stored.Queues)) {
+		if name != c.Name {
+			plan.Removed = append(plan.Removed, Removed{Name: name})
+		}
+	}
+	return plan
 }
 
 func (p *Plan) continues(name string) bool {
 	return slices.ContainsFunc(p.Sinks, func(s Sink) bool { return s.Was == name })
 }
 
-// QueueName returns the name under which the sink's DLQ is stored before the plan is applied.
-func (s *Sink) QueueName() string {
-	if s.Origin == Renamed {
-		return s.Was
+// remove adds a removed sink. was is nil if only its DLQ is left.
+func (p *Plan) remove(name string, was *formerSink, entry Entry, isUnassigned bool) {
+	r := Removed{Name: name, MaySkip: entry.MaySkip}
+	if was != nil {
+		had, _ := was.sources(entry)
+		r.Sources = had.Without(p.Routes.Fresh).Without(p.Routes.Copies)
+		r.Former = was.cursors
+		r.LeavesLog = was.onLog
 	}
-	return s.Name
+	if isUnassigned {
+		for _, s := range p.Sinks {
+			r.Sources = r.Sources.Without(tally.BitsOf(s.Sources))
+		}
+	}
+	p.Removed = append(p.Removed, r)
+}
+
+// chooseSources sets Sources and Loses. was is nil for an added sink.
+func (s *Sink) chooseSources(was *formerSink, entry Entry, routes Routes) {
+	s.Sources = s.Selects
+	if was == nil {
+		return
+	}
+	had, isKnown := was.sources(entry)
+	had = had.Without(routes.Fresh)
+	selects := tally.BitsOf(s.Selects)
+	takes := selects.With(had.Within(s.Keeps))
+	if s.HasIdentityOf != "" && !had.IsEmpty() {
+		takes = had.With(selects.Within(routes.Copies)) // a source deletes an original that no sink waits for
+	}
+	s.Sources = takes.Set()
+	if isKnown {
+		s.Loses = had.Without(takes).Without(routes.Copies).Without(routes.Unused)
+	}
+	s.isUnchanged = takes == had && s.Selection == entry.Selection
+}
+
+// JoinAt returns where a sink begins with the sources that it has not had. That is where the slowest configured sink is,
+// or end if there is none. The log may hold earlier records, but those wait only for removed sinks. The result may be
+// before the log's cursor.
+func (p *Plan) JoinAt(shard int, end segfile.Position) segfile.Position {
+	slowest := end
+	for _, s := range p.Sinks {
+		at := s.Former[shard].Next // zero without a cursor, because any record may then wait for the sink
+		hasPlace := s.Origin != Added || s.mayHaveRecords
+		if hasPlace && at.Before(slowest) {
+			slowest = at
+		}
+	}
+	return slowest
 }
 
 // findRename returns the sink that c continues. fresh has all configured sinks with new names, and gone the names that
 // are no longer configured.
 func (st *Stored) findRename(c Configured, fresh []Configured, gone []string) (Origin, string, Doubt) {
-	if len(gone) == 0 || c.Target == "" {
+	if c.Target == "" {
 		return Added, "", NoDoubt
 	}
 	var matches []string
-	someAreUnknown := false
+	doubt := NoDoubt
 	for _, name := range gone {
-		target := st.Roster.Find(name).Target
-		someAreUnknown = someAreUnknown || target == ""
-		if target == c.Target {
+		switch was := st.Roster.Find(name); {
+		case was.Target != c.Target && was.Target != "":
+		case was.Target == "", was.Selection == "":
+			doubt = IdentityUnknown
+		case was.Selection != c.Selection:
+			doubt = OtherSelection
+		default:
 			matches = append(matches, name)
 		}
 	}
 	hasRival := slices.ContainsFunc(fresh, func(other Configured) bool {
-		return other.Name != c.Name && other.Target == c.Target
+		return other.Name != c.Name && other.Target == c.Target && other.Selection == c.Selection
 	})
 	switch {
-	case len(matches) == 0 && someAreUnknown:
-		return Added, "", TargetUnknown
 	case len(matches) == 0:
-		return Added, "", NoDoubt
+		return Added, "", doubt
 	case len(matches) > 1, hasRival:
 		return Added, "", Ambiguous
 	case st.Queues[c.Name].HasLetters:
@@ -211,37 +302,43 @@ func (st *Stored) findRename(c Configured, fresh []Configured, gone []string) (O
 	return Renamed, matches[0], NoDoubt
 }
 
-// findFormerOwner returns the stored sink that gives up the target which c gets, or "".
-func (st *Stored) findFormerOwner(c Configured, configured []Configured, former map[string]formerSink) string {
-	if c.Target == "" || st.Roster.Find(c.Name).Target == c.Target {
+// findSwap returns the stored sink whose identity c has got, provided that c has passed on its own. Either alone is no
+// swap, because a sink that keeps its name may get any target.
+func (st *Stored) findSwap(c Configured, configured []Configured, former map[string]*formerSink) string {
+	hasMoved := func(entry Entry) bool {
+		stays := func(other Configured) bool { return other.Name == entry.Name && entry.mayBe(other) }
+		gets := func(other Configured) bool { return entry.mayBe(other) && !st.Roster.Find(other.Name).mayBe(other) }
+		return !slices.ContainsFunc(configured, stays) && slices.ContainsFunc(configured, gets)
+	}
+	if !hasMoved(st.Roster.Find(c.Name)) {
 		return ""
 	}
 	for _, entry := range st.Roster {
-		keepsTarget := slices.ContainsFunc(configured, func(other Configured) bool {
-			return other.Name == entry.Name && other.Target == entry.Target
-		})
-		if entry.Target == c.Target && former[entry.Name].exists() && !keepsTarget {
+		if entry.mayBe(c) && former[entry.Name] != nil && hasMoved(entry) {
 			return entry.Name
 		}
 	}
 	return ""
 }
 
-// placeCursor decides from which cursor the sink delivers.
+// placeCursor decides from which cursor the sink delivers. was is nil for an added sink.
 //
-// The log's cursor has one position for all sources. So the only sink keeps a named cursor for as long as it is further
-// on for some sources than for others, as after it has gained one.
-func (s *Sink) placeCursor(was formerSink) {
+// The log's cursor has one position for all sources and sinks. So the only sink keeps a named cursor for as long as it
+// shares the log with a removed sink, or is further on for some sources than for others, as after it has gained one.
+func (s *Sink) placeCursor(was *formerSink, sharesLog bool) {
+	if was == nil {
+		was = new(formerSink)
+	}
 	s.Former = was.cursors
 	s.Cursor = s.Name
-	hasNamedCursors := len(was.onLog) < len(was.cursors)
 	fitsLog := s.Sources.All()
 	for _, cursor := range was.cursors {
 		fitsLog = fitsLog && isEvenForAllSources(cursor)
 	}
-	if s.IsOnly && (fitsLog || !hasNamedCursors) {
+	if s.IsOnly && !sharesLog && (fitsLog || !was.hasNamedCursors()) {
 		s.Cursor = datadir.LogCursor
-		s.ReturnsToLog = hasNamedCursors
+		s.ReturnsToLog = was.hasNamedCursors()
+		s.Sources = s.sourcesOnLog()
 	}
 	if s.Cursor != datadir.LogCursor || s.ReturnsToLog {
 		s.LeavesLog = was.onLog
@@ -253,29 +350,4 @@ func isEvenForAllSources(cursor cursorfile.State) bool {
 	takesAll := len(cursor.Routes) == 0 || len(cursor.Routes) > math.MaxUint8
 	someAreAhead := slices.ContainsFunc(cursor.Routes, func(r cursorfile.Route) bool { return cursor.Next.Before(r.From) })
 	return takesAll && !someAreAhead && len(cursor.Receipts) == 0
-}
-
-func (s *Sink) planCopies(configured []Configured) {
-	if len(s.Former) == 0 {
-		s.Gains = tally.BitsOf(s.Sources)
-	}
-	for _, cursor := range s.Former {
-		s.Gains = s.Gains.With(gains(cursor, s.Sources))
-	}
-	for _, other := range configured {
-		mayEndOnOldRecord := s.MayBeRenamed && other.OrderKey != s.OrderKey
-		if other.Name != s.Name && !mayEndOnOldRecord {
-			s.CopiesFrom = append(s.CopiesFrom, other.Name)
-		}
-	}
-}
-
-// gains includes the sources that an earlier start has added, if it has not finished their copy.
-func gains(cursor cursorfile.State, sources record.SourceSet) tally.SourceBits {
-	t, hasTally := tally.Of(cursor)
-	if !hasTally {
-		return tally.BitsOf(sources)
-	}
-	t.Reroute(tally.SourcesOf(cursor), sources, cursor.Next)
-	return t.Gained
 }

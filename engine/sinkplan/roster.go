@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -23,15 +23,20 @@ const (
 	maxFormerNames = 16
 )
 
-// Roster lists the sinks of the last run, and those that it was about to rename.
+// Roster lists the sinks of the last run, the removed ones that keep a cursor, and those that were about to be renamed.
 type Roster []Entry
 
 // Entry describes a sink.
 type Entry struct {
-	Name        string   `json:"name"`
-	Target      string   `json:"target"`
-	IsOnly      bool     `json:"only,omitempty"`
-	FormerNames []string `json:"former_names,omitempty"` // the oldest is first
+	Name string `json:"name"`
+	Traits
+	Sources     tally.SourceBits `json:"routes,omitzero"`
+	FormerNames []string         `json:"former_names,omitempty"` // the oldest is first
+}
+
+// mayBe reports whether c has the identity of the entry, as far as that is stored.
+func (e Entry) mayBe(c Configured) bool {
+	return e.Target != "" && e.Target == c.Target && (e.Selection == "" || e.Selection == c.Selection)
 }
 
 type rosterFile struct {
@@ -48,42 +53,53 @@ func (r Roster) Find(name string) Entry {
 	return r[i]
 }
 
-// HadOnlySink reports whether the last run had a [sink] section.
-func (r Roster) HadOnlySink() bool { return r.Find(datadir.DefaultSink).IsOnly }
-
-// next returns the roster for a run with these sinks. It is stored before they are renamed, so it keeps their old
-// entries: after a crash, the next start must recognize the same renames.
-func (r Roster) next(sinks []Sink) (next Roster) {
-	for _, s := range sinks {
-		if s.Target == "" { // a spool does not know its destination
+// next returns the roster for a plan. It is stored before the sinks are renamed, so it keeps their old entries: after a
+// crash, the next start must recognize the same renames.
+func (r Roster) next(plan *Plan) (next Roster) {
+	isInUse := func(name string) bool {
+		return slices.ContainsFunc(plan.Sinks, func(s Sink) bool { return s.Name == name })
+	}
+	for _, s := range plan.Sinks {
+		was := r.Find(s.Was)
+		entry := Entry{Name: s.Name, Traits: s.Traits, Sources: tally.BitsOf(s.Sources)}
+		if s.Target == "" || s.HasIdentityOf != "" {
+			entry.Traits = was.Traits
+		}
+		if entry.Target == "" { // a spool does not know its destination
 			continue
 		}
-		was := r.Find(s.Was)
 		names := slices.Clone(was.FormerNames)
 		if s.Origin == Renamed {
 			names = append(names, s.Was)
-			next = append(next, Entry{Name: was.Name, Target: was.Target, FormerNames: was.FormerNames})
+			next = append(next, Entry{Name: was.Name, Traits: was.Traits, FormerNames: was.FormerNames})
 		}
-		names = slices.DeleteFunc(names, func(name string) bool {
-			return slices.ContainsFunc(sinks, func(other Sink) bool { return other.Name == name })
-		})
-		entry := Entry{Name: s.Name, Target: s.Target, IsOnly: s.IsOnly}
+		names = slices.DeleteFunc(names, isInUse)
 		entry.FormerNames = append(entry.FormerNames, names[max(len(names)-maxFormerNames, 0):]...)
 		next = append(next, entry)
+	}
+	for _, removed := range plan.Removed {
+		if was := r.Find(removed.Name); removed.HasCursor() {
+			next = append(next, Entry{Name: removed.Name, Traits: was.Traits, Sources: removed.Sources})
+		}
 	}
 	return next
 }
 
-// WithTargets returns a copy with other targets for the sinks that have those names. An empty one, as of a held sink,
-// changes nothing.
-func (r Roster) WithTargets(targets map[string]string) Roster {
+// WithTraits returns a copy with other traits for the sinks that have those names. Traits without a target, as of a held
+// sink, change nothing.
+func (r Roster) WithTraits(traits map[string]Traits) Roster {
 	changed := slices.Clone(r)
 	for i, entry := range changed {
-		if target := targets[entry.Name]; target != "" {
-			changed[i].Target = target
+		if t := traits[entry.Name]; t.Target != "" {
+			changed[i].Traits = t
 		}
 	}
 	return changed
+}
+
+// Without returns a copy without the sink of that name.
+func (r Roster) Without(name string) Roster {
+	return slices.DeleteFunc(slices.Clone(r), func(e Entry) bool { return e.Name == name })
 }
 
 // PresentName returns the name of the sink that was once called name. It returns name itself if no sink was renamed
@@ -146,9 +162,9 @@ func readRosterFile(data vfs.FS) ([]byte, error) {
 	return text, err
 }
 
-// Store replaces the stored roster, unless r is empty or equal to it.
+// Store replaces the stored roster, unless r is equal to it.
 func (r Roster) Store(data vfs.FS) error {
-	if len(r) == 0 || reflect.DeepEqual(r, ReadRoster(data)) {
+	if stored := ReadRoster(data); len(r)+len(stored) == 0 || reflect.DeepEqual(r, stored) {
 		return nil
 	}
 	files, highest, err := rosterFiles(data)

@@ -6,14 +6,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/test/vfstest"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
 func TestARosterReplacesTheLastOne(t *testing.T) {
 	disk := vfstest.NewDisk()
-	first := Roster{{Name: "a", Target: "1", FormerNames: []string{"old"}}}
-	second := first.WithTargets(map[string]string{"a": "2"}).WithTargets(map[string]string{"a": ""})
+	first := Roster{{Name: "a", Traits: Traits{Target: "1"}, Sources: tally.SourceBits{5}, FormerNames: []string{"old"}}}
+	second := first.WithTraits(map[string]Traits{"a": {Target: "2", MaySkip: true}}).WithTraits(map[string]Traits{"a": {}})
 	for _, roster := range []Roster{first, second, second} {
 		if err := roster.Store(disk); err != nil {
 			t.Fatal(err)
@@ -49,7 +50,7 @@ func TestARosterThatCannotBeTrustedIsIgnored(t *testing.T) {
 func TestAFormerNameEndsWhenAnotherSinkTakesIt(t *testing.T) {
 	stored := storedAfter("y=A")
 	stored.Roster[0].FormerNames = []string{"w", "x"}
-	roster := Make(stored, configure("y=A x=B")).Roster
+	roster := Make(stored, configure("y=A x=B"), Routes{}).Roster
 	for name, want := range map[string]string{"w": "y", "x": "x", "": ""} {
 		if got := roster.PresentName(name, []string{"y"}); got != want {
 			t.Errorf("%q is now %q, want %q", name, got, want)

@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -103,37 +104,70 @@ func (st *Stored) unfinished() (moves []Move) {
 	return moves
 }
 
-// formerSink is a sink of the last run.
+// formerSink is a sink of an earlier run.
 type formerSink struct {
-	cursors Cursors
-	onLog   []int // the shards in which its cursor is the log's
+	cursors Cursors // it lacks those that are lost or cannot be read
+	onLog   []int   // the shards in which its cursor is the log's
 }
 
-func (f formerSink) exists() bool { return len(f.cursors) > 0 }
+func (f *formerSink) hasNamedCursors() bool { return len(f.onLog) < len(f.cursors) }
 
-// sinks returns the sinks of the last run, by name.
-func (st *Stored) sinks() map[string]formerSink {
-	all := map[string]formerSink{}
-	add := func(name string, shard int, cursor cursorfile.State) {
-		if !all[name].exists() {
-			all[name] = formerSink{cursors: Cursors{}}
+// sources returns the sources that the sink had. The roster's entry stands in for a cursor that is lost, or that could
+// not be stored. If neither knows them, the result has all sources.
+func (f *formerSink) sources(entry Entry) (had tally.SourceBits, isKnown bool) {
+	all := tally.BitsOf(record.SourceSet{})
+	if len(f.onLog) > 0 {
+		return all, true
+	}
+	had = entry.Sources
+	for _, cursor := range f.cursors {
+		if len(cursor.Routes) > 0 {
+			had = had.With(tally.BitsOf(tally.SourcesOf(cursor)))
 		}
-		all[name].cursors[shard] = cursor
+	}
+	if had.IsEmpty() {
+		return all, false
+	}
+	return had, true
+}
+
+// sinks returns the sinks for which records may wait in the log, by name.
+func (st *Stored) sinks() map[string]*formerSink {
+	all := map[string]*formerSink{}
+	sink := func(name string) *formerSink {
+		if all[name] == nil {
+			all[name] = &formerSink{cursors: Cursors{}}
+		}
+		return all[name]
 	}
 	for _, name := range slices.Sorted(maps.Keys(st.Named)) {
-		for shard, cursor := range st.Named[name] {
-			add(st.ownerOf(name), shard, cursor)
-		}
+		maps.Copy(sink(st.ownerOf(name)).cursors, st.Named[name])
 	}
 	for _, shard := range slices.Sorted(maps.Keys(st.Log)) {
 		if st.logCursorIsOfASink(shard) {
-			add(datadir.DefaultSink, shard, st.Log[shard])
-			only := all[datadir.DefaultSink]
+			only := sink(datadir.DefaultSink)
+			only.cursors[shard] = st.Log[shard]
 			only.onLog = append(only.onLog, shard)
-			all[datadir.DefaultSink] = only
+		}
+	}
+	for name := range st.Queues { // a sink must not lose its backlog with its cursor
+		entry := st.Roster.Find(name)
+		mayBeUnread := st.IsPartial && (entry.Name != "" || len(st.Roster) == 0)
+		if !entry.Sources.IsEmpty() || mayBeUnread {
+			sink(name)
 		}
 	}
 	return all
+}
+
+// backlogIsUnassigned reports whether the records in the log were stored for no known destination, as while no sink was
+// chosen or by a spool. They are then for the first sinks that select them.
+func (st *Stored) backlogIsUnassigned(former map[string]*formerSink) bool {
+	only := former[datadir.DefaultSink]
+	if len(former) != 1 || only == nil {
+		return len(former) == 0
+	}
+	return !only.hasNamedCursors() && st.Roster.Find(datadir.DefaultSink).Target == ""
 }
 
 // logCursorIsOfASink reports whether the log's cursor is that of a [sink] section, and does not merely follow the

@@ -37,7 +37,7 @@ func (s *Sink) RequeueWithdrawn(ctx context.Context) error {
 	return err
 }
 
-// findUnknownLetters reads the DLQ if it may have copies from an earlier run, or from another sink.
+// findUnknownLetters reads the DLQ if it may have copies from an earlier run, or from the quarantine.
 func (s *Sink) findUnknownLetters() {
 	s.tracker.mu.Lock()
 	isNeeded := s.hasUnknownLetters

@@ -32,7 +32,7 @@ func (t *Tracker) AddSink(sources record.SourceSet, letters *deadletter.Store) *
 	return s
 }
 
-// AddSource adds a source whose copies go to the first shard of log. At least one sink must take that source.
+// AddSource adds a source whose copies go to the first shard of log. It may begin a term only if a sink takes it.
 func (t *Tracker) AddSource(log *wab.Log, o Options) *Source {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -46,8 +46,8 @@ func (t *Tracker) AddSource(log *wab.Log, o Options) *Source {
 	for _, sink := range t.sinks {
 		if sink.sources.Has(o.Source) {
 			s.sinks = append(s.sinks, sink)
-			sink.hasUnknownLetters = true
 		}
+		sink.hasUnknownLetters = true // a sink keeps the letters of a source that it no longer takes
 	}
 	t.sources = append(t.sources, s)
 	t.byNumber[o.Source] = s

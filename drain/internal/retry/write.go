@@ -2,6 +2,7 @@ package retry
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -69,7 +70,11 @@ func (d *disk) write() {
 		if err := d.remove(ctx, c); err != nil {
 			return err
 		}
-		return store.AutoRequeue(ctx, c.toRequeue...)
+		_, err := store.Requeue(ctx, c.toRequeue...)
+		if errors.Is(err, deadletter.ErrNotFound) { // an operator has dropped it meanwhile
+			return nil
+		}
+		return err
 	}, func(err error, now time.Time) {
 		if err != nil {
 			d.failures++

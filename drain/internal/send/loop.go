@@ -26,12 +26,7 @@ type Worker struct {
 	Turn     turn.Turn
 	Reporter Reporter
 	Activity *Activity
-	// IsHeld, unless it is nil, reports whether this worker is paused by itself.
-	IsHeld func() bool
 }
-
-// Paused reports whether the worker may start no call.
-func (w Worker) Paused(sender *Sender) bool { return sender.Paused() || w.IsHeld != nil && w.IsHeld() }
 
 // Loop is an event loop. Post, Context and Stopping are safe for concurrent use. The other methods belong to the
 // goroutine that calls Run.
@@ -130,7 +125,7 @@ func (l *Loop) Status() Status {
 		Jobs:      l.jobs,
 		Abandoned: l.abandoned,
 		Hung:      l.abandoned >= l.sender.Router.UsualBatches,
-		Paused:    l.worker.Paused(l.sender),
+		Paused:    l.sender.Paused(),
 	}
 }
 

@@ -23,9 +23,6 @@ type Options struct {
 	CallsFunction bool
 	// QueueFailed is called when the drain cannot read or change a record in the dead-letter queue.
 	QueueFailed func(error)
-	// HoldsLog reports whether the shards are paused, although the dead-letter queue is not. Call Drain.Resume once it
-	// has become false.
-	HoldsLog func() bool
 	// Copies follows the records whose source keeps the original, and may take them back.
 	Copies Copies
 

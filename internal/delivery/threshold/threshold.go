@@ -37,9 +37,6 @@ const (
 	QueueFileBytes
 	// PageLetters is how many letters are read at a time to sort a DLQ.
 	PageLetters
-	// MigrationRecords and MigrationBytes limit what goes from one DLQ to another in one step.
-	MigrationRecords
-	MigrationBytes
 
 	// Count is the number of limits.
 	Count
@@ -60,8 +57,6 @@ func (n Name) Default() int {
 		LettersAhead:     4000,
 		QueueFileBytes:   4 << 20,
 		PageLetters:      16 << 10,
-		MigrationRecords: 4000,
-		MigrationBytes:   4 << 20,
 	}[n]
 }
 

@@ -100,6 +100,12 @@ func parseRoutes(fields, rest []byte) (routes []Route) {
 // Finished ranges cover records of a gained source that the consumer has only passed over. They therefore become a
 // Receipt for the sources that it keeps.
 func (st State) Reroute(sources record.SourceSet, oldest segfile.Position) State {
+	return st.RerouteFrom(sources, oldest, oldest)
+}
+
+// RerouteFrom is like Reroute, but the consumer needs a source that it did not take before only from join on. join must
+// not be before oldest.
+func (st State) RerouteFrom(sources record.SourceSet, oldest, join segfile.Position) State {
 	next := st
 	next.Routes = nil
 	var kept []record.Source
@@ -115,6 +121,7 @@ func (st State) Reroute(sources record.SourceSet, oldest segfile.Position) State
 			kept = append(kept, source)
 		} else {
 			gains = true
+			r.From = join
 		}
 		if taken && oldest.Before(from) {
 			r.From = from

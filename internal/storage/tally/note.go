@@ -2,18 +2,23 @@ package tally
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/weir-agent/weir/internal/storage/cursorfile"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 )
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
-// values in the order of fields and of trailer. The number of coverages, their values and those of backfill follow,
-// and then the number of copies, their values and those of departures, as far as they are needed. The lapses come last.
+// values in the order of fields and of trailer. The number of coverages and their values follow, then the unused
+// values, and then those of departures.
 const version = 1
 
-// maxNoteBytes is the limit of cursorfile.Note.
-const maxNoteBytes = 4000
+// Versions 1.7.0 and 1.8.0 store the state of a copy between sinks: two sets of sources, and a number of parts with
+// their values. It is skipped, and written as zeros. Whatever follows the departures is skipped too.
+const (
+	unusedSetValues  = 8
+	unusedPartValues = 7
+)
 
 // fields calls visit for each stored value.
 func (t *Tally) fields(visit func(*uint64)) {
@@ -57,34 +62,7 @@ func (t *Tally) coverages(visit func(*uint64)) {
 	}
 }
 
-// backfill calls visit for the values that version 1.6.0 lacks, and treats in the same way.
-func (t *Tally) backfill(visit func(*uint64)) {
-	for _, set := range []*SourceBits{&t.Gained, &t.Backfilled} {
-		for word := range set {
-			visit(&set[word])
-		}
-	}
-}
-
-// copies calls visit for the values that version 1.7.0 lacks, and treats in the same way.
-func (t *Tally) copies(visit func(*uint64)) {
-	for i := range t.Copies {
-		c := &t.Copies[i]
-		for word := range c.Sources {
-			visit(&c.Sources[word])
-		}
-		visit(&c.To.Segment)
-		visit(&c.To.Index)
-		var isWhole uint64
-		if c.IsWhole {
-			isWhole = 1
-		}
-		visit(&isWhole)
-		c.IsWhole = isWhole == 1
-	}
-}
-
-// departures calls visit for further values that version 1.7.0 lacks.
+// departures calls visit for the values that version 1.7.0 lacks, and treats in the same way.
 func (t *Tally) departures(visit func(*uint64)) {
 	visit(&t.Withdrawn)
 	visit(&t.Removing.Letters)
@@ -92,32 +70,6 @@ func (t *Tally) departures(visit func(*uint64)) {
 		visit(&at.Segment)
 		visit(&at.Index)
 	}
-}
-
-// fields calls visit for each stored value after the number of ranges.
-func (l *Lapse) fields(visit func(*uint64)) {
-	for word := range l.Sources {
-		visit(&l.Sources[word])
-	}
-	for i := range l.Ranges {
-		r := &l.Ranges[i]
-		for _, at := range []*segfile.Position{&r.From, &r.To} {
-			visit(&at.Segment)
-			visit(&at.Index)
-		}
-	}
-}
-
-// appendLapses appends those that fit. They only prevent duplicates, so they must not cost the cursor its note.
-func appendLapses(note []byte, lapses []Lapse) []byte {
-	for _, l := range lapses {
-		stored := []byte{byte(len(l.Ranges))}
-		l.fields(func(v *uint64) { stored = binary.AppendUvarint(stored, *v) })
-		if len(note)+len(stored) <= maxNoteBytes {
-			note = append(note, stored...)
-		}
-	}
-	return note
 }
 
 // Note returns the stored form of t.
@@ -129,24 +81,16 @@ func (t *Tally) Note() cursorfile.Note {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	hasDepartures := t.Withdrawn > 0 || t.Removing.Letters > 0 || len(t.Lapses) > 0
-	hasCopies := len(t.Copies) > 0 || hasDepartures
-	hasBackfill := t.Gained.With(t.Backfilled) != SourceBits{} || hasCopies
-	if len(t.Coverages) > 0 || hasBackfill {
+	hasDepartures := t.Withdrawn > 0 || t.Removing.Letters > 0
+	if len(t.Coverages) > 0 || hasDepartures {
 		b = append(b, byte(len(t.Coverages)))
 		t.coverages(write)
 	}
-	if hasBackfill {
-		t.backfill(write)
-	}
-	if hasCopies {
-		b = append(b, byte(len(t.Copies)))
-		t.copies(write)
-	}
 	if hasDepartures {
+		b = append(b, make([]byte, unusedSetValues+1)...)
 		t.departures(write)
 	}
-	return cursorfile.Note{Data: appendLapses(b, t.Lapses)}
+	return cursorfile.Note{Data: b}
 }
 
 // Of returns the tally of a cursor. If the cursor has none that this version can read, it returns an empty one
@@ -189,6 +133,8 @@ func parse(b []byte) (t Tally, ok bool) {
 		b = b[n:]
 	}
 	t.fields(read)
+	// Version 1.8.0 stores spans of inherited letters, which would displace the spans that tell of a loss.
+	t.Spans = slices.DeleteFunc(t.Spans, func(s Span) bool { return s.Kind == Inherited })
 	if len(b) == 0 {
 		t.Inferred = true
 		t.Delivered = t.Total[Passed] + t.Total[Inherited]
@@ -200,22 +146,21 @@ func parse(b []byte) (t Tally, ok bool) {
 		b = b[1:]
 		t.coverages(read)
 	}
-	if len(b) > 0 {
-		t.backfill(read)
+	skip := func(values int) {
+		for range values {
+			read(new(uint64))
+		}
 	}
 	if len(b) > 0 {
-		t.Copies = make([]Copy, b[0])
+		skip(unusedSetValues)
+	}
+	if len(b) > 0 {
+		parts := int(b[0])
 		b = b[1:]
-		t.copies(read)
+		skip(parts * unusedPartValues)
 	}
 	if len(b) > 0 {
 		t.departures(read)
-	}
-	for ok && len(b) > 0 {
-		l := Lapse{Ranges: make(Ranges, b[0])}
-		b = b[1:]
-		l.fields(read)
-		t.Lapses = append(t.Lapses, l)
 	}
 	return t, ok
 }

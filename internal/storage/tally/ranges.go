@@ -120,3 +120,18 @@ func (set Ranges) Count() (n uint64) {
 	}
 	return n
 }
+
+// CountAtLeast is like Count, but a range may span segments. Such a range counts as one record, and the result is then
+// not exact.
+func (set Ranges) CountAtLeast() (n uint64, isExact bool) {
+	isExact = true
+	for _, r := range set {
+		if r.From.Segment == r.To.Segment {
+			n += r.To.Index - r.From.Index
+		} else {
+			n++
+			isExact = false
+		}
+	}
+	return n, isExact
+}

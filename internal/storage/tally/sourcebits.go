@@ -14,7 +14,7 @@ type SourceBits [4]uint64
 func BitsOf(set record.SourceSet) (bits SourceBits) {
 	for n := range math.MaxUint8 + 1 {
 		if set.Has(record.Source(n)) {
-			bits[n/64] |= 1 << (n % 64)
+			bits.Add(record.Source(n))
 		}
 	}
 	return bits
@@ -22,14 +22,11 @@ func BitsOf(set record.SourceSet) (bits SourceBits) {
 
 // SourcesOf returns the sources that a stored cursor takes.
 func SourcesOf(cursor cursorfile.State) record.SourceSet {
-	if len(cursor.Routes) > math.MaxUint8 {
-		return record.SourceSet{} // all
-	}
-	var sources []record.Source
+	var bits SourceBits
 	for _, route := range cursor.Routes {
-		sources = append(sources, record.Source(route.Source))
+		bits.Add(record.Source(route.Source))
 	}
-	return record.SetOf(sources...)
+	return bits.Set()
 }
 
 // Has reports whether source is in b.
@@ -50,3 +47,26 @@ func (b SourceBits) Without(other SourceBits) SourceBits {
 	}
 	return b
 }
+
+// Within returns the sources of b that other has too.
+func (b SourceBits) Within(other SourceBits) SourceBits { return b.Without(b.Without(other)) }
+
+// IsEmpty reports whether b has no source.
+func (b SourceBits) IsEmpty() bool { return b == SourceBits{} }
+
+// Set is the inverse of BitsOf. If b is empty, the result has all sources, because no record.SourceSet is empty.
+func (b SourceBits) Set() record.SourceSet {
+	var sources []record.Source
+	for n := range math.MaxUint8 + 1 {
+		if b.Has(record.Source(n)) {
+			sources = append(sources, record.Source(n))
+		}
+	}
+	if len(sources) > math.MaxUint8 {
+		return record.SourceSet{} // which needs no filter
+	}
+	return record.SetOf(sources...)
+}
+
+// Add adds a source to b.
+func (b *SourceBits) Add(source record.Source) { b[source/64] |= 1 << (source % 64) }

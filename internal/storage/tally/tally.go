@@ -16,10 +16,9 @@ type Kind uint64
 const (
 	// Passed records have left the log for the endpoint or the dead-letter store.
 	Passed Kind = iota
-	// Inherited records came into the store from another sink or the quarantine, or were there at the beginning.
-	// They have a span only if the tally does not cover them otherwise.
+	// Inherited records came into the store from the quarantine, or were there at the beginning.
 	Inherited
-	// Moved records have left the store for another sink.
+	// Moved records have left the store, and count under another kind too, or were given to another sink before 1.9.0.
 	Moved
 	// Expired, Discarded, OverLimit and Damaged records were given up in the log.
 	Expired
@@ -35,7 +34,7 @@ const (
 	Items
 	// Files counts the followed files that went away before they were read.
 	Files
-	// OfFormerSinks counts the losses that were not acknowledged when their sink was removed.
+	// OfFormerSinks counts what removed sinks have given up, and their losses that were not acknowledged.
 	OfFormerSinks
 	// Unreadable records were skipped, and come back through the store if they become readable.
 	Unreadable
@@ -110,13 +109,6 @@ type Tally struct {
 	From segfile.Position
 	// Coverages extends that knowledge to earlier records, for the sources that the sink has kept. The oldest is first.
 	Coverages []Coverage
-	// Gained has the new sources whose earlier records the sink has yet to copy from the DLQs of other sinks. For those
-	// in Backfilled, it has copied all that are in no Mixed span.
-	Gained, Backfilled SourceBits
-	// Copies says how far a backfill in parts has come.
-	Copies []Copy
-	// Lapses has what the sink had finished of the sources that it has lost. The newest is first.
-	Lapses []Lapse
 	// Sources is a hash of the sink's sources, and Rerouted is how far the cursor had come when they last changed.
 	// Before that position, a span may hold for some sources only.
 	Sources  uint64
@@ -159,17 +151,6 @@ type Store struct {
 	Unknown, AcknowledgedUnknown uint64
 }
 
-// Clone returns a copy that shares nothing with t.
-func (t *Tally) Clone() Tally {
-	c := *t
-	c.Coverages = slices.Clone(t.Coverages)
-	c.Copies = slices.Clone(t.Copies)
-	c.Lapses = slices.Clone(t.Lapses)
-	c.Spans = slices.Clone(t.Spans)
-	c.Runs = slices.Clone(t.Runs)
-	return c
-}
-
 // Queued returns how many records the dead-letter queue should hold. Only the sum over all shards has a meaning.
 func (t *Tally) Queued() int64 {
 	entered := t.Total[Passed] + t.Total[Inherited]
@@ -210,23 +191,10 @@ func (t *Tally) remember(s Span) {
 	kept = append(kept, s)
 	slices.SortStableFunc(kept, func(a, b Span) int { return compare(a.From, b.From) })
 	if len(kept) > maxSpans {
-		kept = withoutOneInherited(kept)
-	}
-	if len(kept) > maxSpans {
 		kept[1] = Span{Range: hull(kept[0].Range, kept[1].Range), Kind: Mixed}
 		kept = kept[1:]
 	}
 	t.Spans = kept
-}
-
-// withoutOneInherited removes the first span of inherited letters, if there is one. Such a span only prevents
-// duplicates, so it must not displace one that tells of a loss.
-func withoutOneInherited(spans []Span) []Span {
-	i := slices.IndexFunc(spans, func(s Span) bool { return s.Kind == Inherited })
-	if i < 0 {
-		return spans
-	}
-	return slices.Delete(spans, i, i+1)
 }
 
 // Forget takes some records out of the spans of some kinds.

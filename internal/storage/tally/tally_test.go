@@ -25,8 +25,6 @@ func TestAFullTallyForgetsDetailsButNoLoss(t *testing.T) {
 	}
 	widest := Coverage{Sources: [4]uint64{1 << 63, 1 << 63, 1 << 63, 1 << 63}, From: lost(0)}
 	full.Coverages = slices.Repeat([]Coverage{widest}, maxCoverages)
-	full.Gained = widest.Sources
-	full.Backfilled = widest.Sources.With(SourceBits{1})
 	file := cursorfile.New(vfstest.NewDisk(), "cursor", 1, 0)
 	if err := file.Save(cursorfile.State{Note: full.Note()}); err != nil {
 		t.Fatal(err)
@@ -80,18 +78,33 @@ func TestTheCountOfDeliveriesOnlyExtendsANote(t *testing.T) {
 func TestTheCountOfWithdrawnRecordsOnlyExtendsANote(t *testing.T) {
 	var before Tally
 	before.Add(Outcome{Kind: Accepted, Records: 100}, 0)
-	after := before.Clone()
+	after := before
 	after.Add(Outcome{Kind: Withdrawn, Records: 7}, 0)
 
-	const noCoverages, noCopies = 0, 0
-	emptyBackfill := make([]byte, 8)
+	const noCoverages, noParts = 0, 0
+	unusedSets := make([]byte, 8)
 	noRemoval := make([]byte, 5)
-	want := slices.Concat(before.Note().Data, []byte{noCoverages}, emptyBackfill, []byte{noCopies, 7}, noRemoval)
+	want := slices.Concat(before.Note().Data, []byte{noCoverages}, unusedSets, []byte{noParts, 7}, noRemoval)
 	if got := after.Note().Data; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 	got, ok := Of(cursorfile.State{Note: after.Note()})
 	if !ok || got.Withdrawn != 7 || got.Total != before.Total {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestWhatEarlierVersionsKnewAboutCopiesBetweenSinksIsSkipped(t *testing.T) {
+	stored := Tally{Delivered: 100, Spans: []Span{{Kind: Inherited, Range: Run(at(1), 1)}, {Kind: Dropped, Range: Run(at(3), 1)}}}
+	const noCoverages, twoParts, withdrawn = 0, 2, 7
+	sets := slices.Repeat([]byte{0x81, 1}, 8)
+	parts := slices.Repeat([]byte{9}, 2*7)
+	noRemoval := make([]byte, 5)
+	lapse := []byte{1, 2, 0, 0, 0, 1, 1, 1, 9}
+	note := slices.Concat(stored.Note().Data, []byte{noCoverages}, sets, []byte{twoParts}, parts, []byte{withdrawn},
+		noRemoval, lapse)
+	got, ok := Of(cursorfile.State{Note: cursorfile.Note{Data: note}})
+	if !ok || got.Delivered != 100 || got.Withdrawn != withdrawn || !slices.Equal(got.Spans, stored.Spans[1:]) {
 		t.Errorf("got %+v", got)
 	}
 }

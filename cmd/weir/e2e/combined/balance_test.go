@@ -3,8 +3,6 @@
 package combined
 
 import (
-	"slices"
-
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
@@ -12,8 +10,8 @@ import (
 //
 //	state      entered                                         checked
 //	exact      at the first start, and when the sink is idle   both bounds of each figure's change
-//	suspended  by a change of its sources or of what it may    that the figures cover at least the records since
-//	           inherit, a restore, a merge or a rescue
+//	suspended  by a change of its sources, a restore, a merge  that the figures cover at least the records since
+//	           or a rescue
 type baseline struct {
 	isSuspended bool
 	first       int // the first record after it
@@ -29,14 +27,9 @@ func (h *history) suspendBalance(d *destination) {
 	d.base = baseline{isSuspended: true, first: len(h.model.records)}
 }
 
-// resumeBalances gives a new baseline to each suspended sink that has no record left, and can inherit none.
+// resumeBalances gives a new baseline to each suspended sink that has no record left.
 func (h *history) resumeBalances(st *admin.Status) {
-	mayHandOver := func(d *destination) bool {
-		hasLostSource := slices.ContainsFunc(d.selected, func(source string) bool { return !d.selects(source) })
-		return hasLostSource && h.stateOf(st, d).DeadLetters.Records > 0
-	}
-	mayInherit := len(st.RemovedSinks) > 0 || slices.ContainsFunc(h.model.sinks(), mayHandOver)
-	if mayInherit || st.Quarantine.Unreadable > 0 || h.isMerging {
+	if st.Quarantine.Unreadable > 0 || h.isMerging {
 		return
 	}
 	for _, d := range h.model.sinks() {

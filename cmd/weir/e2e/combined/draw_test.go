@@ -160,6 +160,9 @@ func (p *plan) drawSink(random *rand.Rand, prefix string) {
 		p.settings[prefix+"max_backlog_bytes"] = fmt.Sprintf(`"%dB"`, backlogLimit)
 		p.settings[prefix+"when_full"] = pick(random, oneOf(`"refuse"`, `"skip_oldest"`, `"skip_oldest"`))
 	}
+	if random.IntN(4) == 0 {
+		p.settings[prefix+"destination"] = fmt.Sprintf(`"the place of %s"`, prefix)
+	}
 }
 
 // drawSteps leaves out a random part of the table, so that the other kinds meet more often. An operation is of

@@ -31,9 +31,6 @@ type record struct {
 
 	acked bool
 	id    string // as first seen
-	// handedOver means that it may have been a failed letter of a sink that lost its source. After a requeue, the
-	// other sinks get it even if they have it, unless they keep an order.
-	handedOver bool
 }
 
 func (r *record) String() string { return fmt.Sprintf("record %d of key %s", r.number, r.key) }
@@ -58,22 +55,8 @@ type claim struct {
 	stage stage
 	// routed means that the destination must get the record if it is acked. Others may come too, as to a new sink.
 	routed    bool
-	inherited bool // it was routed to another sink first, whose DLQ may still have it
 	mayBeLost bool // an operator or a limit may have given it up
 	unordered bool // its order is not promised
-	// keeper, unless it is nil, is a sink that has lost the record's source. If the record was a dead letter there by
-	// then, it has stayed, and a requeue delivers it to that sink instead.
-	keeper *destination
-}
-
-// mayBeWithKeeper reports whether the keeper has dealt with the record of that number, or may still have it.
-func (c claim) mayBeWithKeeper(number int) bool {
-	if c.keeper == nil {
-		return false
-	}
-	theirs := c.keeper.claims[number]
-	mayHaveLetters := c.keeper.name != "" && c.keeper.troubled
-	return theirs.stage != absent || theirs.mayBeLost || mayHaveLetters
 }
 
 type orderGroup struct {
@@ -182,8 +165,7 @@ func (m *model) add(source, key, text string, shard int) *record {
 // missing returns the acked records that a destination must still get.
 func (m *model) missing(d *destination) (records []*record) {
 	for i, c := range d.claims {
-		isOwed := c.routed && c.stage == absent && !c.mayBeLost && m.records[i].acked
-		if isOwed && !c.mayBeWithKeeper(i) {
+		if c.routed && c.stage == absent && !c.mayBeLost && m.records[i].acked {
 			records = append(records, m.records[i])
 		}
 	}
@@ -255,8 +237,7 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 	}
 	c := &d.claims[r.number]
 	if c.stage != absent {
-		mayBeRequeued := r.handedOver && !d.isOrdered()
-		excused := mayBeAbandoned || c.mayBeLost || mayBeRequeued || c.stage == arrived && !d.calm
+		excused := mayBeAbandoned || c.mayBeLost || c.stage == arrived && !d.calm
 		if !excused {
 			m.violate("duplicate", "destination %d got %v again, without a crash or a failure to explain it", d.slot, r)
 		}
@@ -277,7 +258,7 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 // checkReplayed checks that a replay without --include-undelivered sends no record that still waits.
 func (m *model) checkReplayed(d *destination, r *record) {
 	c := d.claims[r.number]
-	isOwn := r.number >= d.knownFrom || c.routed && !c.inherited
+	isOwn := r.number >= d.knownFrom || c.routed
 	if m.applies(replaySkipsWaiting, d, isOwn) && c.stage == absent && !c.mayBeLost {
 		m.violate("replay", "destination %d got %v from a replay, although it was never delivered", d.slot, r)
 	}

@@ -60,7 +60,7 @@ func (h *history) checkExitStatus(status int) {
 	}
 }
 
-// isIdle reports whether a sink shows no undelivered record, and does not await the next part of a copy.
+// isIdle reports whether a sink shows no undelivered record, and is not held.
 func isIdle(state *admin.SinkState) bool {
 	b := state.Balance
 	isEmpty := b.Waiting+b.Parked+b.Dead == 0 && state.BacklogRecords == 0 && state.DeadLetters.Records == 0
@@ -105,17 +105,14 @@ func (h *history) awaitIdle(d *destination) {
 		st = h.status()
 		state := h.stateOf(st, d)
 		if h.disk.isFull {
-			return state.Balance.Waiting == 0 || len(st.RemovedSinks) > 0 || state.DeadLetters.Records > 0
-		}
-		for _, removed := range st.RemovedSinks {
-			h.requeueAll(removed.Name)
+			return state.Balance.Waiting == 0 || state.DeadLetters.Records > 0
 		}
 		if state.DeadLetters.Final > 0 {
 			h.requeueAll(d.name)
 		}
-		return isIdle(state) && len(st.RemovedSinks) == 0 && st.Quarantine.Unreadable == 0
+		return isIdle(state) && st.Quarantine.Unreadable == 0
 	})
-	if !isIdle(h.stateOf(st, d)) || len(st.RemovedSinks) > 0 {
+	if !isIdle(h.stateOf(st, d)) {
 		return
 	}
 	if missing := h.model.missing(d); len(missing) > 0 {

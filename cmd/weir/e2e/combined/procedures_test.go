@@ -166,7 +166,7 @@ func (h *history) deliverMerged() {
 // rescue replays the disk of a machine that has died. If the replays succeed, they must have sent every record, and a
 // new machine takes over. Otherwise the operator restores the directory.
 func (h *history) rescue(*destination, int) {
-	hasRemovedSinks := len(h.status().RemovedSinks) > 0
+	h.status()
 	h.happen("rescue")
 	h.kill()
 	h.writeConfig()
@@ -182,7 +182,7 @@ func (h *history) rescue(*destination, int) {
 		h.suspendBalance(d)
 	}
 	h.model.isRescuing = false
-	if isComplete && !hasRemovedSinks {
+	if isComplete {
 		h.wantNothingMissing("the replays of a rescue have succeeded")
 		h.must(os.RemoveAll(h.disk.realDir()))
 		h.backup = nil

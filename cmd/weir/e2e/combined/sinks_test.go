@@ -3,8 +3,12 @@
 package combined
 
 import (
+	"context"
 	"fmt"
+	"net/http"
 	"slices"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 )
 
 // This file has the steps of docs/guides/routing.md, "Changing the sinks".
@@ -51,7 +55,7 @@ func (h *history) noteSelections() {
 	}
 }
 
-// changeSinks ends the daemon, applies a change, moves the claims as the manual says, and starts the daemon.
+// changeSinks ends the daemon, applies a change, starts the daemon, and checks that the change has lost nothing in silence.
 func (h *history) changeSinks(event string, variant int, change func()) {
 	h.awaitDue()
 	if variant%2 == 0 { // so that the newest records are in the WAL, wherever the others wait
@@ -71,13 +75,9 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 	// On a full disk, a start may be unable to store a sink's target, or a cursor that it needs.
 	mustContinue := !h.hadDiskFault && !h.disk.isFull
 	slowest := 0
-	handsOver := false
 	for slot, d := range h.model.destinations {
-		if old := &before[slot]; old.name != "" {
+		if before[slot].name != "" || d.name != "" {
 			slowest = max(slowest, d.backlogBound)
-			keepsLetters := d.name == old.name || mustContinue
-			handsOver = handsOver || !keepsLetters || len(h.gained(d, old)) > 0
-			h.handOver(d, keepsLetters)
 		}
 	}
 	for _, d := range h.model.sinks() {
@@ -92,14 +92,22 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 		if !continues || len(gained) > 0 {
 			d.knownFrom = len(h.model.records)
 		}
-		mayInherit := handsOver && (!d.isOrdered() || d.knownFrom > 0)
-		if !continues || mayInherit || !slices.Equal(d.sources, old.sources) {
+		if !continues || !slices.Equal(d.sources, old.sources) {
 			h.suspendBalance(d)
 		}
 	}
+	var deselected [destinations][]*record
+	for _, d := range h.model.sinks() {
+		deselected[d.slot] = h.deselect(d, &before[d.slot])
+	}
 	h.noteLimits()
 	h.backup = nil
-	h.startResumed()
+	h.start()
+	st := h.checkRemovedSinks(&before, mustContinue)
+	for _, d := range h.model.sinks() {
+		h.checkDeselected(st, d, deselected[d.slot])
+	}
+	h.resumeAll()
 }
 
 // gained returns the sources that a sink selects after a change, and did not select before it.
@@ -119,47 +127,87 @@ func (h *history) routeEverySource() {
 	}
 }
 
-// handOver moves the undelivered records of each source that a sink has lost to the sinks that select the source.
-func (h *history) handOver(d *destination, keepsLetters bool) {
-	for i, r := range h.model.records {
-		c := &d.claims[i]
-		staysWithSink := d.selects(r.source) && keepsLetters
-		if staysWithSink || c.stage >= confirmed {
-			continue
-		}
-		r.handedOver = r.handedOver || d.troubled || r.isStuck()
-		for _, heir := range h.model.sinks() {
-			// A requeued letter can arrive ahead of the backlog that another sink has in the WAL.
-			if r.handedOver && heir != d {
-				heir.claims[i].unordered = true
-			}
-			// A sink cannot prove that it has the records from before its time, so it gets their letters.
-			if theirs := &heir.claims[i]; heir != d && i < heir.knownFrom && theirs.stage != absent {
-				heir.calm = false
-				theirs.stage = arrived
-				theirs.unordered = true
-			}
-		}
-		if d.selects(r.source) {
-			c.inherited = c.inherited || r.bad // a dead letter stays under the old name
-			continue                           // a renamed sink keeps its claims, and their order
-		}
-		isOwed := c.routed && c.stage == absent && !c.mayBeLost
-		keeper := c.keeper
-		if mayBeDead := r.bad && d.troubled; mayBeDead && d.name != "" {
-			keeper = d
-		}
-		c.routed = false
-		c.unordered = true
-		for _, heir := range h.model.sinks() {
-			if isOwed && heir.selects(r.source) && !heir.claims[i].routed {
-				heir.claims[i].inherited = true
-				heir.claims[i].keeper = keeper
-				heir.claims[i].routed = true
-				heir.claims[i].unordered = true
-			}
+// deselect lets a sink give up its backlog of the sources that it has lost, and returns the records that it lacks of them.
+func (h *history) deselect(d, old *destination) (lacking []*record) {
+	lost := h.gained(d, old)
+	if len(lost) == 0 {
+		return nil
+	}
+	d.causes["discarded"] = true
+	for _, r := range h.model.missing(d) {
+		if slices.Contains(lost, r.source) {
+			lacking = append(lacking, r)
 		}
 	}
+	for i, r := range h.model.records {
+		if c := &d.claims[i]; c.stage == absent && slices.Contains(lost, r.source) {
+			c.mayBeLost = true
+		}
+	}
+	return lacking
+}
+
+// checkDeselected holds the rule that each of those records has arrived, is in the sink's DLQ, or counts as given up.
+func (h *history) checkDeselected(st *admin.Status, d *destination, lacking []*record) {
+	lacking = slices.DeleteFunc(lacking, func(r *record) bool { return d.claims[r.number].stage != absent })
+	state := h.stateOf(st, d)
+	shown := state.Balance.Causes.Discarded + state.DeadLetters.Records + spilled(state)
+	if int64(len(lacking)) > shown {
+		h.fail("loss", "%s lacks %d records of a source that it has lost, such as %v, but its balance is %+v", d.name,
+			len(lacking), lacking[0], state.Balance)
+	}
+}
+
+// checkRemovedSinks holds the rule that the status shows whatever the destination of a removed sink lacks. After a disk
+// fault, a renamed sink can count as removed too.
+func (h *history) checkRemovedSinks(before *[destinations]destination, mustContinue bool) *admin.Status {
+	st := new(admin.Status)
+	var err error
+	h.unlocked(func() { err = h.admin().Call(context.Background(), http.MethodGet, "/api/v1/status", st) })
+	h.must(err)
+	for slot, d := range h.model.destinations {
+		old := before[slot].name
+		if old == "" || old == d.name {
+			continue
+		}
+		var left admin.RemovedSink
+		if i := slices.IndexFunc(st.RemovedSinks, func(r admin.RemovedSink) bool { return r.Name == old }); i >= 0 {
+			left = st.RemovedSinks[i]
+		}
+		if d.name != "" && left.Name != "" && mustContinue {
+			h.fail("status", "%s was renamed to %s, but counts as removed", old, d.name)
+		}
+		if d.name != "" && left.Name == "" {
+			continue
+		}
+		lacking := int64(len(h.model.missing(d)))
+		hasSkipped := d.settings["when_full"] == `"skip_oldest"` && hasCondition(st, "removed_sink_losses")
+		if lacking > left.Waiting+left.Final && !hasSkipped {
+			h.fail("loss", "the removed sink %s lacks %d acked records, but the status shows %+v", old, lacking, left)
+		}
+		if left.Waiting > 0 && !hasCondition(st, "removed_sink") {
+			h.fail("status", "records wait for the removed sink %s, but no condition says so", old)
+		}
+		if d.name != "" {
+			h.discardRemoved(d, old)
+		}
+	}
+	return st
+}
+
+// discardRemoved gives up what a destination's sink has left under a former name.
+func (h *history) discardRemoved(d *destination, name string) {
+	for i := range d.claims {
+		d.claims[i].mayBeLost = d.claims[i].mayBeLost || d.claims[i].stage == absent
+	}
+	d.storedAtLoss = len(d.claims)
+	h.await("the end of the removed sink "+name, func() bool {
+		if !slices.ContainsFunc(h.status().RemovedSinks, func(r admin.RemovedSink) bool { return r.Name == name }) {
+			return true
+		}
+		h.try("drain discard --yes --sink-name " + name)
+		return false
+	})
 }
 
 func (h *history) addSink(_ *destination, variant int) {
@@ -176,9 +224,19 @@ func (h *history) addSink(_ *destination, variant int) {
 	})
 }
 
+// removeSink removes a sink, and then either brings it back or discards what it has left.
 func (h *history) removeSink(d *destination, variant int) {
-	if len(h.model.sinks()) > 1 {
-		h.changeSinks("removed sink", variant, func() { d.name = "" })
+	if len(h.model.sinks()) == 1 {
+		return
+	}
+	name := d.name
+	h.changeSinks("removed sink", variant, func() { d.name = "" })
+	removed := h.status().RemovedSinks
+	// A start of the history deletes the backlog that a removed sink has in the bucket.
+	if variant%4 < 2 && len(removed) > 0 && removed[0].HoldsLog && !h.handsOff() {
+		h.changeSinks("added sink", variant, func() { d.name = name })
+	} else {
+		h.discardRemoved(d, name)
 	}
 }
 

@@ -53,8 +53,8 @@ func stepKinds() []stepKind {
 		{name: "replay", weight: 2, do: (*history).replay, commands: oneOf("replay")},
 
 		{name: "add-sink", weight: 2, do: (*history).addSink},
-		{name: "remove-sink", weight: 3, do: (*history).removeSink},
-		{name: "rename-sink", weight: 3, do: (*history).renameSink},
+		{name: "remove-sink", weight: 3, do: (*history).removeSink, commands: oneOf("drain discard")},
+		{name: "rename-sink", weight: 3, do: (*history).renameSink, commands: oneOf("drain discard")},
 		{name: "reroute", weight: 2, do: (*history).reroute},
 		{name: "rotate-key", weight: 3, do: (*history).rotateKey, commands: oneOf("key list", "reload")},
 		{name: "backup", weight: 2, do: (*history).backUp},

@@ -96,7 +96,7 @@ func (a *ownAPI) wantHeld(advice string) {
 	a.want("status --check", 1, advice)
 	a.want("config check", 0, advice)
 	a.want("sink try", 1, advice)
-	a.want("drain wait --timeout 1ms", 1, "undelivered")
+	a.want("drain wait --timeout 1ms", 1, "deliver")
 }
 
 // wantDelivered starts weir with a configuration, and expects each of the requests once.

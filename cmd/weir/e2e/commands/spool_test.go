@@ -104,7 +104,7 @@ func TestTheDaemonTakesOverASpoolAndHandsItBack(t *testing.T) {
 	for name, config := range map[string]string{
 		"defaults":   "[sink]\n" + spooledSink,
 		"layout":     "[wab]\nshards = 3\ncompression = 'zstd'\nretention = '1h'\n[sink]\n" + spooledSink,
-		"named sink": "[[sink]]\nname = 'api'\n" + spooledSink,
+		"named sink": "[[sink]]\nname = 'default'\n" + spooledSink,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -155,8 +155,7 @@ func TestTheDaemonTakesOverASpoolAndHandsItBack(t *testing.T) {
 				t.Errorf("accepted %q, want %q", got, want)
 			}
 			st := q.Stats()
-			keptAccount := name != "named sink"
-			if st.Dead+st.Lost > 0 || keptAccount && (st.Delivered != int64(len(want)) || len(s.accepted) != len(want)) {
+			if st.Dead+st.Lost > 0 || st.Delivered != int64(len(want)) || len(s.accepted) != len(want) {
 				t.Errorf("%+v, after %d deliveries of %d records", st, len(s.accepted), len(want))
 			}
 			s.startOn(dir, config)
@@ -164,6 +163,28 @@ func TestTheDaemonTakesOverASpoolAndHandsItBack(t *testing.T) {
 			s.wantOutput(dir, "everything is delivered", "drain", "wait", "--strict")
 		})
 	}
+}
+
+func TestASpoolLeavesTheRecordsOfAnotherSinkToThatSink(t *testing.T) {
+	testtier.Extended(t)
+	t.Parallel()
+	const config = "[[sink]]\nname = 'api'\n" + spooledSink
+	s := &spooled{t: t, ids: map[string]string{}}
+	dir := filepath.Join(t.TempDir(), "data")
+	daemon := s.startOn(dir, config)
+	s.wantOutput(dir, "", "drain", "pause")
+	weirtest.PushText(t, dir, "good")
+	daemon.Stop()
+	if _, err := s.open(dir); err == nil || !strings.Contains(err.Error(), "1 waiting record for the daemon's sink api") {
+		t.Fatalf("Open with a waiting record: %v", err)
+	}
+	daemon = s.startOn(dir, config)
+	s.wantOutput(dir, "", "drain", "resume")
+	s.wantOutput(dir, "everything is delivered", "drain", "wait", "--strict")
+	daemon.Stop()
+	q, err := s.open(dir)
+	s.check(err)
+	s.check(q.Close())
 }
 
 func TestASpoolRefusesWhatOnlyTheDaemonCanDeliver(t *testing.T) {

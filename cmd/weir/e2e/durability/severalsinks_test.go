@@ -108,8 +108,8 @@ func TestSinkOutageDoesNotDelayOthers(t *testing.T) {
 	}
 }
 
-// TestSinksComeAndGo adds and removes sinks while there is a backlog. A new sink starts with the
-// records still pending for another. A removed sink is reported and no longer holds space.
+// TestSinksComeAndGo adds and removes sinks while there is a backlog. What waits for a removed sink stays
+// until that sink returns, and goes to no other.
 func TestSinksComeAndGo(t *testing.T) {
 	here, away, late := newEndpoint(t), newEndpoint(t), newEndpoint(t)
 	here.up.Store(true)
@@ -131,30 +131,32 @@ func TestSinksComeAndGo(t *testing.T) {
 	p.Stop()
 
 	p = run(sinkTable("here", here.URL) + sinkTable("late", late.URL))
-	weirtest.AwaitEmpty(t, dir)
+	weirtest.PushText(t, dir, "to three sinks")
+	for _, name := range []string{"here", "late"} {
+		awaitSink(t, dir, name, func(s admin.SinkState) bool { return s.BacklogRecords == 0 })
+	}
 	p.Stop()
-	if want := "sink=away records=1"; !strings.Contains(p.Log.String(), want) {
+	if want := "The removed sink away has"; !strings.Contains(p.Log.String(), want) {
 		t.Errorf("the log doesn't mention the removed sink:\n%s", p.Log)
 	}
-	if late.Copies("to one sink") != 0 || late.Copies("to two sinks") != 1 || here.Copies("to two sinks") != 1 {
-		t.Errorf("late has %v, here has %v", late.Records(), here.Records())
-	}
 
-	late.up.Store(false)
-	p = run(sinkTable("here", here.URL) + sinkTable("late", late.URL))
-	weirtest.PushText(t, dir, "never to late")
-	awaitSink(t, dir, "here", func(s admin.SinkState) bool { return s.BacklogRecords == 0 })
+	away.up.Store(true)
+	p = run(sinkTable("here", here.URL) + sinkTable("away", away.URL))
+	weirtest.AwaitEmpty(t, dir)
 	p.Stop()
 
 	p = run(one)
 	weirtest.PushText(t, dir, "to one sink again")
-	weirtest.AwaitEmpty(t, dir)
-	p.Stop()
-	if want := "sink=late records=1"; !strings.Contains(p.Log.String(), want) {
-		t.Errorf("the log doesn't mention the removed sink:\n%s", p.Log)
+	if out, err := weirtest.Run(t, dir, "drain", "wait", "--strict"); err != nil {
+		t.Errorf("drain wait: %v\n%s", err, out)
 	}
-	if here.Copies("to one sink again") != 1 || late.Copies("to one sink again") != 0 {
-		t.Errorf("late has %v, here has %v", late.Records(), here.Records())
+	p.Stop()
+	for text, want := range map[string][3]int{
+		"to one sink": {1, 0, 0}, "to two sinks": {1, 1, 0}, "to three sinks": {1, 1, 1}, "to one sink again": {1, 0, 0},
+	} {
+		if got := [3]int{here.Copies(text), away.Copies(text), late.Copies(text)}; got != want {
+			t.Errorf("here, away and late have %v copies of %q, want %v", got, text, want)
+		}
 	}
 }
 
@@ -238,7 +240,7 @@ func TestEachSinkHasItsOwnDeadLetters(t *testing.T) {
 	weirtest.WriteFile(t, file, weirtest.SinkDrain+sinkTable("easy", easy.URL))
 	p = weirtest.Start(t, dir, "--config", file)
 	launchtest.Until(t, "a log line about picky's dead letters", func() bool {
-		return strings.Contains(p.Log.String(), "sink=picky letters=1")
+		return strings.Contains(p.Log.String(), "The removed sink picky has")
 	})
 	if taken.Copies("bad") != 1 || taken.Copies("good") != 1 || easy.Copies("bad") != 1 || moved.Copies("good") != 1 {
 		t.Errorf("picky has %v, easy %v and then %v", taken.Records(), easy.Records(), moved.Records())

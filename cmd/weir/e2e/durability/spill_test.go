@@ -93,32 +93,6 @@ func TestTheLimitOfASpillIsNamed(t *testing.T) {
 	r.run("status", 0, "drain.deadletter_max_bytes allows no more")
 }
 
-// replaceSink gives the sink another name and another URL for the same endpoint, so that weir sees no rename.
-func (r *spillRig) replaceSink() {
-	r.sinks[0].name = "successor"
-	r.sinks[0].path += "?version=2"
-}
-
-func TestSpilledRecordsStayBacklogAtTheirSuccessor(t *testing.T) {
-	t.Parallel()
-	r := newSpillRig(t, t.TempDir())
-	r.spillAll(importEvents)
-	r.stop()
-	r.replaceSink()
-	r.drain = "deadletter_max_bytes = '100KiB'\n"
-	r.start()
-	if b := r.status().Sinks[0].Balance; b.Waiting != importEvents || b.Parked > 0 {
-		t.Errorf("the balance is %+v", b)
-	}
-	r.stop()
-	r.drain = "max_age = '1ms'\n"
-	r.start()
-	r.run("drain wait --timeout 1m", 0)
-	if b := r.status().Sinks[0].Balance; b.Causes.Expired != importEvents || b.Stored != importEvents {
-		t.Errorf("with drain.max_age, the balance is %+v", b)
-	}
-}
-
 // stickBusyKey leaves a dead letter, which holds back the later records of the busy key in the dead-letter queue.
 func (r *spillRig) stickBusyKey() {
 	r.drain = "never_overtake = true\n"
@@ -148,23 +122,25 @@ func TestADeadLetterStillHoldsBackItsKeyAfterARename(t *testing.T) {
 	r.releaseBusyKey()
 }
 
-func TestADeadLetterStillHoldsBackItsKeyAtASuccessor(t *testing.T) {
+func TestADeadLetterStillHoldsBackItsKeyWhenItsSinkReturns(t *testing.T) {
 	t.Parallel()
 	r := newSpillRig(t, t.TempDir())
 	r.stickBusyKey()
-	r.replaceSink()
+	first := r.sinks[0]
+	r.sinks[0].name = "other"
+	r.sinks[0].path += "?version=2" // so that weir sees no rename
 	r.configure()
-	r.run("config check", 0, "1 dead letters of sink first go to the sinks that take their source")
+	r.run("config check", 0, "sink first is removed, and 300 records will keep waiting", "keeps 1 dead letter")
+	r.start()
+	r.stop()
+	r.sinks[0] = first
 	r.releaseBusyKey()
 }
 
 // releaseBusyKey starts the daemon, requeues the dead letter, and checks that no record has passed it.
 func (r *spillRig) releaseBusyKey() {
 	r.start()
-	r.Await("the stuck key, or its records", func() bool {
-		st := r.status()
-		return st.Sinks[0].OrderKeys.Stuck == 1 || st.DeadLetters.Records+int64(len(st.RemovedSinks)) == 1
-	})
+	r.Await("the stuck key", func() bool { return r.status().Sinks[0].OrderKeys.Stuck == 1 })
 	r.open()
 	r.run("deadletter requeue --all", 0)
 	r.run("drain wait --strict --timeout 1m", 0)

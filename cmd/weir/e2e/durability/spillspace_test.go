@@ -5,7 +5,6 @@ package durability
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
@@ -66,28 +65,4 @@ func TestASpillLeavesTheLogItsSpace(t *testing.T) {
 	if after := r.status(); after.MaxBytes < before.MaxBytes-1<<20 {
 		t.Errorf("a restart has lowered wab.max_bytes from %d to %d", before.MaxBytes, after.MaxBytes)
 	}
-}
-
-func TestASuccessorWaitsForAMigrationThatLacksSpace(t *testing.T) {
-	t.Parallel()
-	volume := mountVolume(t, 64)
-	r := newSpillRig(t, volume)
-	r.wab = "max_bytes = '16MiB'\nmin_free_bytes = '1MiB'\n"
-	r.sinks = []spillSink{{name: "first", path: gatedPath, source: "socket"}, {name: "second", path: gatedPath, source: "http"}}
-	r.spillAll(importEvents)
-	r.run("drain pause", 0)
-	r.push(spillEvent{Key: busyKey})
-	r.stop()
-	filler := filepath.Join(volume, "filler")
-	fillVolume(t, filler)
-
-	r.sinks = []spillSink{{name: "second", path: gatedPath}}
-	r.open()
-	r.start()
-	r.run("status", 0, "first needs the earlier records of the removed sink first", "no space left")
-	if err := os.Remove(filler); err != nil {
-		t.Fatal(err)
-	}
-	r.run("drain wait --strict --timeout 5m", 0)
-	r.wantAllInOrder()
 }

@@ -132,8 +132,14 @@ var adviceCases = map[string]adviceCase{
 	}},
 	"parked":       {cause: pushes("bad", 1), says: "retries parked records by itself", do: fixEndpoint},
 	"dead_letters": {cause: makeDeadLetter, says: "Fix the cause", do: fixEndpoint},
+	"removed_sink": {cause: func(s *site) {
+		backlogOf(1)(s)
+		s.giveUp(onlySink)
+		renameSink(s)
+	}},
 	"removed_sink_letters": {cause: func(s *site) {
 		makeDeadLetter(s)
+		s.giveUp(onlySink)
 		renameSink(s)
 	}},
 	"removed_sink_losses": {setUp: drainSetting(`max_age = "1ms"`), cause: func(s *site) {

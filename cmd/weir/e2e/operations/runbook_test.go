@@ -183,22 +183,23 @@ var procedures = map[string]func(s *site){
 	},
 	"A sink will not come back": func(s *site) {
 		s.fill()
-		delete(s.sinks, "b")
-		s.sinks["a"] = nil
+		s.run("drain discard --sink-name b --yes", "records discarded")
+		s.giveUp("b")
+		s.run("acknowledge")
+	},
+	"A removed sink has records": func(s *site) {
+		s.fill()
+		configured := maps.Clone(s.sinks)
+		s.sinks = map[string][]string{"a": nil}
 		s.stop() // so that the cursors are stored
 		s.write()
-		s.run("config check", "sink a will also get 100 records", "sink b will not get 100 records",
-			"2 dead letters of sink b stay")
-		before := s.arrived.Counts()
+		s.run("config check", "sink b is removed, and 100 records will keep waiting", "sink b keeps 2 dead letters")
 		s.start()
-		s.until("the backlog", func(st admin.Status) bool { return st.BacklogRecords == 0 })
-		s.run("status", "The removed sink b has left 2 dead letters", "requeue --all --sink-name b")
-		s.run("deadletter drop --all --yes", "0 dead letters dropped")
-		for name, n := range before {
-			if again := s.arrived.Counts()[name]; again != n {
-				s.t.Fatalf("%q was delivered again", name)
-			}
-		}
+		s.run("status", "The removed sink b has 100 waiting records")
+		s.expect(false, "drain wait", "weir drain discard --sink-name b --yes")
+		s.expect(false, "deadletter requeue --all --sink-name b", "sink b is removed")
+		s.sinks = configured
+		s.restart()
 	},
 	"Rotating the key": func(s *site) {
 		s.keys = []string{newKey}
@@ -425,38 +426,14 @@ func TestDeadSinkSkipsItsOldestRecords(t *testing.T) {
 	s.repair()
 }
 
-// Parked records have no place in the log any more, so they follow a change of sinks by themselves.
-func TestParkedRecordsFollowTheirSource(t *testing.T) {
-	for name, sinks := range map[string]map[string][]string{
-		"removed":  {"a": nil},
-		"renamed":  {"a": {"socket", "file"}, "c": {"http"}},
-		"rerouted": {"a": {"http"}, "b": {"socket", "file"}},
-		"single":   {"default": nil},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			s := newSite(t, map[string][]string{"a": {"socket", "file"}, "b": {"http"}})
-			s.answer("b", http.StatusBadRequest)
-			s.start()
-			parked := s.push("http", "good", 1, 0)[0]
-			s.until("a parked record",
-				func(st admin.Status) bool { return st.DeadLetters.Parked == 1 && st.BacklogRecords == 0 })
-			s.sinks = sinks
-			s.restart()
-			s.until("its delivery", func(admin.Status) bool { return s.arrived.Copies(parked) > 0 })
-			s.repair()
-		})
-	}
-}
-
-// Records that were acked before there were routes follow the routes too.
-func TestFirstRoutesApplyToTheBacklog(t *testing.T) {
+// Records that were acked before there were routes stay with their sink.
+func TestFirstRoutesLeaveTheBacklogWithItsSink(t *testing.T) {
 	s := newSite(t, map[string][]string{"default": nil})
 	s.answer("default", http.StatusInternalServerError)
 	s.start()
 	s.push("http", "good", 5, 0)
 	s.push("socket", "good", 5, 0)
-	s.sinks = map[string][]string{"a": {"socket", "file"}, "b": {"http"}}
+	s.sinks = map[string][]string{"default": nil, "b": {"http"}}
 	s.restart()
 	s.repair()
 }

@@ -482,9 +482,6 @@ func (s *site) repair() ledger.Result {
 		if st.DeadLetters.Records > st.DeadLetters.Requeued {
 			s.try("deadletter requeue --all") // it fails for a letter that is delivered meanwhile
 		}
-		for _, r := range st.RemovedSinks {
-			s.try("deadletter requeue --all --sink-name " + r.Name)
-		}
 		return st.BacklogRecords+st.DeadLetters.Records == 0 && len(s.owed()) == 0 &&
 			len(st.RemovedSinks)+len(st.MissingKeys)+st.Quarantine.Unreadable == 0
 	}

@@ -72,11 +72,11 @@ func (s *site) changesOfSources() []func() {
 			s.keys = append(s.keys, firstKey)
 			s.compress = true
 		},
-		func() { s.sinks["a"], s.sinks["b"] = s.sinks["b"], s.sinks["a"] },
+		func() { s.sinks["a"] = slices.Concat(s.sinks["a"], s.sinks["b"]) },
 		func() {
 			s.named = nil
 			s.follower = map[string]string{"x.log": "f3", "y.log": "f3", "z.log": "f3"}
-			s.sinks = map[string][]string{"default": nil}
+			s.sinks = map[string][]string{"a": nil, "b": {"http"}}
 			s.shards = 1
 		},
 	}

@@ -95,7 +95,7 @@ func TestMissingSegmentsAreALossOfAtLeastWhatIsKnown(t *testing.T) {
 
 	s.sinks = map[string][]string{"default": nil}
 	s.restart()
-	s.expect(false, "status --check", "removed or renamed had lost")
+	s.expect(false, "status --check", "removed have lost")
 }
 
 // No file names the first of two missing segments, if the one at the cursor is still there.

@@ -39,9 +39,6 @@ type LetterResult struct {
 	// covers them.
 	OutboxRows int `json:"outbox_rows,omitempty"`
 	HandedOff  int `json:"handed_off,omitempty"`
-	// LeftOut counts, by sink, the requeued records of a removed sink that it does not get. It keeps an order and has
-	// had them, so they would arrive after later records of their keys.
-	LeftOut map[string]int `json:"left_out,omitempty"`
 }
 
 const (
@@ -65,6 +62,10 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 	}
 	if len(stores) == 0 {
 		return LetterResult{Error: "there is no sink " + strconv.Quote(change.Sink) + ": weir status lists the sinks"}
+	}
+	if verb == "requeue" && stores[0].Removed {
+		return LetterResult{Error: fmt.Sprintf("sink %s is removed, and its records go to no other sink: give a sink that "+
+			"name again and restart weir, or export them with weir deadletter export", change.Sink)}
 	}
 	var res LetterResult
 	var errs []error
@@ -96,8 +97,6 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 		case "drop":
 			do = s.Drop
 			errs = append(errs, s.announceDrop(chunks))
-		case "requeue":
-			s.countLeftOut(chunks, &res)
 		}
 		for _, some := range chunks {
 			changed, err := do(ctx, some...)
@@ -179,28 +178,6 @@ func (s LetterStore) countOriginals(chunks [][]record.ID, opener *opening.Opener
 				res.OutboxRows++
 			case s.HandsOff:
 				res.HandedOff++
-			}
-		}
-	}
-}
-
-// countLeftOut must precede the requeue, after which the daemon takes the letters away.
-func (s LetterStore) countLeftOut(chunks [][]record.ID, res *LetterResult) {
-	if s.Rewinds == nil {
-		return
-	}
-	rewound := s.Rewinds()
-	for _, ids := range chunks {
-		for _, id := range ids {
-			letter, err := s.Get(id)
-			if err != nil { // the requeue reports it
-				continue
-			}
-			for _, sink := range rewound(&letter) {
-				if res.LeftOut == nil {
-					res.LeftOut = map[string]int{}
-				}
-				res.LeftOut[sink]++
 			}
 		}
 	}

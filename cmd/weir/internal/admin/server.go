@@ -83,8 +83,6 @@ type LetterStore struct {
 	HandsOff bool
 	// Dropping, if not nil, is called before letters are dropped.
 	Dropping func([]record.Coordinate) error
-	// Rewinds, if not nil, returns a function that names the sinks from which a requeued letter is kept at present.
-	Rewinds func() func(*deadletter.Letter) []string
 }
 
 func (o Options) presentName(sink string) string {

@@ -71,7 +71,7 @@ type Status struct {
 	Sources []SourceState `json:"sources"`
 	// MissingKeys holds the ids of the keys that stored records need and that are not configured.
 	MissingKeys []string `json:"missing_keys,omitempty"`
-	// RemovedSinks lists the sinks that are no longer configured and still have dead letters.
+	// RemovedSinks lists the sinks that are no longer configured and still have waiting records or dead letters.
 	RemovedSinks []RemovedSink `json:"removed_sinks,omitempty"`
 }
 
@@ -106,9 +106,14 @@ func (s *Status) AvailableBytes() int64 {
 	return s.FreeBytes + s.Retention.Bytes
 }
 
-// RemovedSink counts the dead letters of a sink that is no longer configured.
+// RemovedSink describes what is left for a sink that is no longer configured.
 type RemovedSink struct {
 	Name string `json:"name"`
+	// Waiting counts the records that it would get if it returned, in the WAL and in its dead-letter queue.
+	Waiting int64 `json:"waiting"`
+	// HoldsLog means that it keeps BacklogBytes of the WAL, and all later records, from being freed.
+	HoldsLog     bool  `json:"holds_log"`
+	BacklogBytes int64 `json:"backlog_bytes"`
 	DeadLetters
 }
 

@@ -89,7 +89,8 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 			return nil, errors.Join(err, l.close())
 		}
 		l.stores = append(l.stores, admin.LetterStore{
-			Sink: name, Store: store, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn() && cfg.HasSink(name),
+			Removed: !cfg.HasSink(name),
+			Sink:    name, Store: store, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn() && cfg.HasSink(name),
 			Dropping: func(letters []record.Coordinate) error { return countDropped(cfg.WAB.Dir, name, letters) },
 		})
 	}

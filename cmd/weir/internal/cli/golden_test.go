@@ -69,12 +69,11 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 		"1f0a5c58-plain", "1f0a5c58-encrypted", "1f0a5c58-named", "1f0a5c58-pushed", "1f0a5c58-balanced",
 		"1f0a5c58-forwarded", "9a1eee4b-plain", "9a1eee4b-named",
 		"123c9db8-encrypted", "123c9db8-pushed", "123c9db8-forwarded", "123c9db8-spilled", "123c9db8-ranged",
-		"123c9db8-verified", "a1055956-restarted", "124b49e3-rerouted",
+		"123c9db8-verified", "a1055956-restarted",
 		"3cfc378f-encrypted", "3cfc378f-pushed", "3cfc378f-forwarded", "3cfc378f-ranged", "3cfc378f-verified",
-		"3cfc378f-restarted", "3cfc378f-rerouted", "3cfc378f-parked", "4878aa01-backfilled",
+		"3cfc378f-restarted", "3cfc378f-parked",
 		"377ed397-encrypted", "377ed397-pushed", "377ed397-forwarded", "377ed397-ranged", "377ed397-parked",
-		"377ed397-backfilled", "af826343-continued", "af826343-copying", "fd0945b5-withdrawn",
-		"22dd509c-lapsed",
+		"af826343-continued", "fd0945b5-withdrawn",
 	} {
 		t.Run(name, func(t *testing.T) {
 			end := newGoldenEndpoint(t)
@@ -122,6 +121,59 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 			wantProducers(t, want)
 			if want.Head != "" { // the chain was continued, not replaced
 				output(t, "segment", "verify", "--chain", "--head", want.Head)
+			}
+		})
+	}
+}
+
+// The releases that wrote these directories would go on to copy or move letters between the sinks. Each record now stays
+// with the sink that has it.
+func TestGoldenDirectoriesWithAChangeOfSinksOpenWhole(t *testing.T) {
+	type arrivals = map[string]int // by sink
+	for name, c := range map[string]struct {
+		removed string
+		want    arrivals
+	}{
+		"124b49e3-rerouted":   {"removed", arrivals{"removed": 2, "heir": 1}},
+		"3cfc378f-rerouted":   {"removed", arrivals{"removed": 2, "heir": 1}},
+		"22dd509c-lapsed":     {"removed", arrivals{"removed": 2}},
+		"4878aa01-backfilled": {"removed", arrivals{"removed": 2, "kept": 2, "backfilled": 1, "gained": 1}},
+		"377ed397-backfilled": {"removed", arrivals{"removed": 2, "kept": 2, "backfilled": 1, "gained": 1}},
+		"af826343-copying":    {"first", arrivals{"first": 12, "added": 3}},
+		"fc2c8a45-copying":    {"first", arrivals{"first": 12, "added": 3}},
+		"fc2c8a45-migrating":  {"removed", arrivals{"removed": 48, "heir": 16}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			end := newGoldenEndpoint(t)
+			want := enterGolden(t, name, end.Listener.Addr().(*net.TCPAddr).Port)
+			output(t, "segment", "verify")
+			stop := startDaemon(t)
+			var st admin.Status
+			must(t, json.Unmarshal([]byte(output(t, "status", "--json")), &st))
+			if len(st.RemovedSinks) != 1 || st.RemovedSinks[0].Name != c.removed {
+				t.Fatalf("the removed sinks are %+v", st.RemovedSinks)
+			}
+			stop()
+
+			text, err := os.ReadFile("weir.toml")
+			must(t, err)
+			text = fmt.Appendf(text, "[[sink]]\nname = %q\ntype = 'http'\n[sink.http]\nurl = '%s/%[1]s'\n", c.removed, end.URL)
+			must(t, os.WriteFile("weir.toml", text, 0o600))
+			startDaemon(t)
+			output(t, "deadletter", "requeue", "--all") // which ends the backoff of the parked records
+			output(t, "drain", "wait", "--strict", "--timeout", "1m")
+			got, bodies := arrivals{}, map[string]string{}
+			for d := range end.deliveries() {
+				got[strings.TrimPrefix(d.Request, "POST /")]++
+				bodies[d.Key] = d.Body
+			}
+			if !maps.Equal(got, c.want) {
+				t.Errorf("the sinks have got %v, want %v", got, c.want)
+			}
+			for _, d := range want.Deliveries {
+				if bodies[d.Key] != d.Body {
+					t.Errorf("record %s has arrived as %q, want %q", d.Key, bodies[d.Key], d.Body)
+				}
 			}
 		})
 	}

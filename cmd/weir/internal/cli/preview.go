@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
@@ -92,48 +90,8 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 		say("the key %s is missing, and is needed by %v. They wait until it is back; see weir key list",
 			datadir.KeyName(id), missing[id])
 	}
-	change := inventory.PredictSinkChange(dir, &plan.Config, plan.Numbers, codec)
-	defer change.Close()
-	backlogs, err := change.Backlogs()
-	migrations, unread := change.Migrations()
-	lines = slices.Concat(lines, describeSinks(&change.Plan), describeChanges(backlogs, migrations),
-		describeCopies(migrations))
-	return lines, errors.Join(unmeasured, err, unread)
-}
-
-// describeChanges says where the undelivered records go, first those in the log or spilled, and then the other letters.
-func describeChanges(inLog map[string]inventory.Change, migrations []inventory.Migration) (lines []string) {
-	sayIfAny := func(n int64, format string, args ...any) {
-		if n > 0 {
-			lines = append(lines, fmt.Sprintf(format, args...))
-		}
-	}
-	loses := map[string]int64{}
-	for name, change := range inLog {
-		loses[name] = change.Loses
-	}
-	for _, h := range migrations {
-		loses[h.Sink] += h.Spilled
-	}
-	for _, name := range slices.Sorted(maps.Keys(loses)) {
-		sayIfAny(loses[name], "sink %s will not get %d records that wait for it. They go to the sinks that take their "+
-			"source, unless those have them", name, loses[name])
-		sayIfAny(inLog[name].Gains, "sink %s will also get %d records that are in the log", name, inLog[name].Gains)
-	}
-	for _, h := range migrations {
-		for _, to := range slices.Sorted(maps.Keys(h.Gains)) {
-			sayIfAny(h.Gains[to], "sink %s will also get %d records that sink %s has spilled", to, h.Gains[to], h.Sink)
-		}
-		sayIfAny(h.Parked, "%d parked or requeued records of sink %s go to the sinks that take their source", h.Parked,
-			h.Sink)
-		sayIfAny(h.Dead, "%d dead letters of sink %s go to the sinks that take their source, and still hold back "+
-			"their order keys", h.Dead, h.Sink)
-		if h.Removed {
-			sayIfAny(h.Staying, "%d dead letters of sink %s stay until you run weir deadletter requeue or drop with "+
-				"--sink-name %[2]s", h.Staying, h.Sink)
-		}
-	}
-	return lines
+	change, err := inventory.PredictSinkChange(dir, plan, codec)
+	return append(lines, describeSinks(change)...), errors.Join(unmeasured, err)
 }
 
 // previewDeletion says which retained records a start or a reload with cfg deletes.

@@ -2,74 +2,103 @@ package cli
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/base/units"
 )
 
-// describeSinks says what becomes of each sink. It returns nothing if the sinks are those of the last run.
-func describeSinks(plan *sinkplan.Plan) (lines []string) {
-	isKept := func(s sinkplan.Sink) bool { return s.Origin == sinkplan.Kept && s.TakesTargetOf == "" }
-	isAdded := func(s sinkplan.Sink) bool { return s.Origin == sinkplan.Added }
-	allAre := func(is func(sinkplan.Sink) bool) bool {
-		return !slices.ContainsFunc(plan.Sinks, func(s sinkplan.Sink) bool { return !is(s) })
+// describeSinks says what becomes of each sink and its records. It returns nothing if the sinks are those of the last
+// run, and every record goes where it would have gone.
+func describeSinks(change *inventory.SinkChange) (lines []string) {
+	var removals []string
+	for _, r := range change.Removed {
+		removals = append(removals, describeRemoval(r, change.InLog[r.Name], change.Letters[r.Name])...)
 	}
-	isFirstStart := allAre(isAdded)
-	if len(plan.Removed) == 0 && (allAre(isKept) || isFirstStart) {
+	allAre := func(origin sinkplan.Origin) bool {
+		return !slices.ContainsFunc(change.Sinks, func(s sinkplan.Sink) bool { return s.Origin != origin })
+	}
+	if len(removals) == 0 && allAre(sinkplan.Added) { // this is the first start
 		return nil
 	}
-	for _, s := range plan.Sinks {
-		switch s.Origin {
-		case sinkplan.Kept:
-			lines = append(lines, fmt.Sprintf("sink %s continues where it stopped", s.Name))
-		case sinkplan.Renamed:
-			lines = append(lines, fmt.Sprintf("sink %s is sink %s under a new name. It continues where that stopped, and "+
-				"keeps its balance and its dead letters", s.Name, s.Was))
-		case sinkplan.Added:
-			lines = append(lines, fmt.Sprintf("sink %s is new, and starts where the slowest sink is%s", s.Name,
-				describeDoubt(s)))
+	namesChange := len(removals) > 0 || !allAre(sinkplan.Kept)
+	for _, s := range change.Sinks {
+		if namesChange || s.HasIdentityOf != "" {
+			lines = append(lines, describeOrigin(s))
 		}
-		if s.TakesTargetOf != "" {
-			lines = append(lines, fmt.Sprintf("sink %s gets the target that sink %s had, but not its waiting records. That "+
-				"endpoint can therefore miss records, and get others again. To move names between sinks, first give each "+
-				"an unused name, and restart weir", s.Name, s.TakesTargetOf))
-		}
+		lines = append(lines, describeEffect(s, change.InLog[s.Name])...)
 	}
-	for _, name := range slices.Sorted(maps.Keys(plan.Removed)) {
-		lines = append(lines, fmt.Sprintf("sink %s is removed", name))
+	return append(lines, removals...)
+}
+
+func describeOrigin(s sinkplan.Sink) string {
+	switch {
+	case s.HasIdentityOf != "":
+		return fmt.Sprintf("sink %s is held, because it has the destination that sink %s had, and the records that wait "+
+			"under its name are for another. Give both sinks names that neither has had", s.Name, s.HasIdentityOf)
+	case s.Origin == sinkplan.Renamed:
+		return fmt.Sprintf("sink %s is sink %s under a new name. It continues where that stopped, and keeps its balance "+
+			"and its dead letters", s.Name, s.Was)
+	case s.Origin == sinkplan.Added:
+		return fmt.Sprintf("sink %s is new, and starts where the slowest configured sink is%s", s.Name, describeDoubt(s))
 	}
-	return lines
+	return fmt.Sprintf("sink %s continues where it stopped", s.Name)
 }
 
 // describeDoubt says why a new sink does not continue one that is removed, and how to make it do so.
 func describeDoubt(s sinkplan.Sink) string {
-	const risk = ". If it is a renamed sink, it can get records again, because "
+	const because = ". It does not count as a renamed sink, because "
 	switch s.Doubt {
-	case sinkplan.TargetUnknown:
-		return risk + "the last run did not store the sinks' targets, as versions before 1.8.0 do not. To avoid " +
-			"that, first start this version once with the old names"
+	case sinkplan.IdentityUnknown:
+		return because + "versions before 1.9.0 do not store what a sink selects. To rename a sink, first start this " +
+			"version once with the old names"
+	case sinkplan.OtherSelection:
+		return because + "it selects other sources or paths than the sink that had its destination. To rename a sink, " +
+			"change those at another restart"
 	case sinkplan.Ambiguous:
-		return risk + "several of the changed sinks have its type and target. To avoid that, rename one sink at a time"
+		return because + "several of the changed sinks have its destination. Rename one sink at a time"
 	case sinkplan.QueueInUse:
-		return risk + "an earlier sink of that name has left a dead-letter queue. To avoid that, choose another name"
+		return because + "an earlier sink of that name has left a dead-letter queue. Choose another name"
 	case sinkplan.Unreadable:
-		return risk + "some cursors cannot be read"
+		return because + "some cursors cannot be read"
 	case sinkplan.NoDoubt:
 	}
 	return ""
 }
 
-// describeCopies gives the size of each sink's backfill.
-func describeCopies(migrations []inventory.Migration) (lines []string) {
-	for _, from := range migrations {
-		for _, to := range slices.Sorted(maps.Keys(from.Copies)) {
-			copies := from.Copies[to]
-			lines = append(lines, fmt.Sprintf("to keep the order, sink %s first gets a copy of %s (%s) that sink %s has "+
-				"spilled or parked", to, units.Count(copies.Records, "record"), units.RoundSize(copies.Bytes), from.Sink))
+func describeEffect(s sinkplan.Sink, e *sinkplan.Effect) (lines []string) {
+	sayIfAny := func(n uint64, format string) {
+		if n > 0 {
+			lines = append(lines, fmt.Sprintf(format, s.Name, units.Count(n, "record")))
 		}
+	}
+	sayIfAny(e.Gains, "sink %s will also get %s from the log")
+	sayIfAny(e.Loses, "sink %s gives up %s, whose source or path it no longer selects")
+	if s.HasIdentityOf != "" {
+		sayIfAny(e.Stay, "%[2]s will keep waiting under the name %[1]s")
+	} else {
+		sayIfAny(e.Stay, "sink %s keeps and delivers %s of a source or path that is renamed or removed")
+	}
+	return lines
+}
+
+// describeRemoval returns nothing for a sink that an earlier start has removed, if nothing is left of it.
+func describeRemoval(r sinkplan.Removed, inLog *sinkplan.Effect, letters account.DeadLetters) (lines []string) {
+	waiting := int64(inLog.Stay) + letters.Parked
+	switch count := units.Count(waiting, "record"); {
+	case waiting > 0 && r.MaySkip:
+		lines = append(lines, fmt.Sprintf("sink %s is removed, and gives up %s at once, because it was allowed to skip "+
+			"records", r.Name, count))
+	case waiting > 0:
+		lines = append(lines, fmt.Sprintf("sink %s is removed, and %s will keep waiting for it until a sink has that name "+
+			"again, or you run: weir drain discard --sink-name %[1]s --yes", r.Name, count))
+	case len(r.Former) > 0:
+		lines = append(lines, fmt.Sprintf("sink %s is removed, and no record waits for it", r.Name))
+	}
+	if dead := letters.Records - letters.Parked; dead > 0 {
+		lines = append(lines, fmt.Sprintf("the removed sink %s keeps %s", r.Name, units.Count(dead, "dead letter")))
 	}
 	return lines
 }

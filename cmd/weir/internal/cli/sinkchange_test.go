@@ -58,12 +58,14 @@ func (s *twoSinks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// configure takes sinks of the form NAME=PATH.
+// configure takes sinks of the form NAME=PATH, which a space and further settings may follow.
 func (s *twoSinks) configure(sinks ...string) {
 	text := "[admin]\nlisten = ''\n[wab]\ndir = 'data'\n[drain]\norder_key = '{.key}'\n"
 	for _, sink := range sinks {
+		sink, settings, _ := strings.Cut(sink, " ")
 		name, path, _ := strings.Cut(sink, "=")
-		text += fmt.Sprintf("[[sink]]\nname = %q\ntype = 'http'\n[sink.http]\nurl = '%s/%s'\n", name, s.url, path)
+		text += fmt.Sprintf("[[sink]]\nname = %q\ntype = 'http'\n%s\n[sink.http]\nurl = '%s/%s'\n", name, settings, s.url,
+			path)
 	}
 	must(s.T, os.WriteFile("weir.toml", []byte(text), 0o600))
 }
@@ -120,14 +122,6 @@ func TestARenamedSinkContinuesAndAnswersToItsOldName(t *testing.T) {
 	s.wantEachVersionOnce()
 }
 
-func TestTheCheckSaysThatWaitingRecordsDoNotFollowASwapOfNames(t *testing.T) {
-	s := newTwoSinks(t)
-	s.configure("b=picky", "a=healthy")
-	if out := output(t, "config", "check"); !strings.Contains(out, "sink b gets the target that sink a had") {
-		t.Errorf("config check says:\n%s", out)
-	}
-}
-
 func TestASinkIsRecognizedByTheTargetOfItsLastReload(t *testing.T) {
 	s := newTwoSinks(t)
 	stop := startDaemon(t)
@@ -142,23 +136,117 @@ func TestASinkIsRecognizedByTheTargetOfItsLastReload(t *testing.T) {
 	}
 }
 
-func TestARequeueSaysWhatItLeavesOut(t *testing.T) {
+// want runs a command, and checks its exit status and that its output has those parts.
+func (s *twoSinks) want(status int, line string, parts ...string) {
+	s.Helper()
+	var out strings.Builder
+	got := Main(strings.Fields(line), strings.NewReader(""), &out, &out)
+	unwrapped := strings.Join(strings.Fields(out.String()), " ")
+	isMissing := func(part string) bool { return !strings.Contains(unwrapped, part) }
+	if got != status || slices.ContainsFunc(parts, isMissing) {
+		s.Errorf("weir %s: exit status %d, want %d and %q:\n%s", line, got, status, parts, &out)
+	}
+}
+
+// leaveBacklog stores two records that wait for sink a, and that sink b has.
+func (s *twoSinks) leaveBacklog() {
+	stop := startDaemon(s.T)
+	output(s.T, "drain", "pause", "--sink-name", "a")
+	s.push(`{"key":"x"}`, `{"key":"y"}`)
+	launchtest.Until(s.T, "the deliveries to b", func() bool { return s.status().Sinks[1].Balance.Waiting == 0 })
+	stop()
+	must(s.T, os.Remove("data/paused.a"))
+}
+
+func TestARemovedSinkIsRedUntilItsRecordsAreDiscarded(t *testing.T) {
+	s := newTwoSinks(t)
+	s.leaveBacklog()
+	s.configure("b=healthy")
+	s.want(0, "config check", "sink a is removed, and 2 records will keep waiting for it", "sink a keeps 1 dead letter")
+	stop := startDaemon(t)
+	s.want(1, "status --check", "The removed sink a has 2 waiting records", "weir drain discard --sink-name a --yes")
+	s.want(1, "drain wait", "The removed sink a has 2 waiting records")
+	s.want(2, "drain discard --sink-name a", "would lose 2 waiting records and 1 dead letter")
+	s.want(0, "drain discard --sink-name a --yes", "3 records discarded")
+	stop()
+
+	startDaemon(t)
+	s.want(1, "status --check", "Sinks that were removed have lost 3 records")
+	s.want(0, "acknowledge")
+	s.want(0, "drain wait --strict")
+	s.wantEachVersionOnce()
+}
+
+func TestASinkOfTheTypeDiscardEndsTheBacklogOfARemovedSink(t *testing.T) {
+	s := newTwoSinks(t)
+	s.leaveBacklog()
+	s.configure("b=healthy")
+	startDaemon(t)()
+	text, err := os.ReadFile("weir.toml")
+	must(t, err)
+	must(t, os.WriteFile("weir.toml", append(text, "[[sink]]\nname = 'a'\ntype = 'discard'\n"...), 0o600))
+	startDaemon(t)
+	launchtest.Until(t, "the end of the backlog", func() bool { return s.status().BacklogRecords == 0 })
+	if removed := s.status().RemovedSinks; len(removed) > 0 {
+		t.Errorf("the removed sinks are %+v", removed)
+	}
+}
+
+func TestTheLettersOfARemovedSinkCanBeReadAndDroppedButNotRequeued(t *testing.T) {
 	for _, daemonRuns := range []bool{true, false} {
 		t.Run(fmt.Sprint("daemon=", daemonRuns), func(t *testing.T) {
 			s := newTwoSinks(t)
 			s.configure("b=healthy")
 			if daemonRuns {
 				startDaemon(t)
+				s.want(0, "status --check", "The removed sink a has left 1 dead letter")
 			}
-			said := s.run("", "deadletter", "requeue", "--all", "--sink-name", "a")
-			if !strings.Contains(said, "left out for sink b: 1 record that it has already had") {
-				t.Errorf("the requeue says %q", said)
-			}
-			if !daemonRuns {
-				startDaemon(t)
-			}
-			output(t, "drain", "wait", "--strict")
+			s.want(1, "deadletter requeue --all --sink-name a", "sink a is removed", "give a sink that name again")
+			s.want(0, "deadletter list --sink-name a", "400")
+			s.want(0, "deadletter export --sink-name a", `"status":400`)
+			s.want(0, "deadletter drop --all --yes --sink-name a", "1 dead letter dropped")
 			s.wantEachVersionOnce()
 		})
+	}
+}
+
+func TestSinksThatSwapTheirNamesAreHeld(t *testing.T) {
+	s := newTwoSinks(t)
+	s.leaveBacklog()
+	s.configure("b=picky", "a=healthy")
+	s.want(0, "config check", "sink a is held", "sink b is held", "2 records will keep waiting under the name a")
+	stop := startDaemon(t)
+	s.want(0, "status", "Give both sinks names that neither has had")
+	stop()
+	s.configure("c=picky", "d=healthy")
+	s.want(0, "config check", "sink c is sink a under a new name", "sink d is sink b under a new name")
+}
+
+func TestARenameNeedsTheSameDestinationAndSelection(t *testing.T) {
+	const isRenamed, isNew = "sink c is sink a under a new name", "sink c is new"
+	s := newTwoSinks(t)
+	s.configure("c=picky source = ['socket']", "b=healthy")
+	s.want(0, "config check", isNew, "it selects other sources or paths")
+
+	s.configure("a=picky destination = 'acme'", "b=healthy")
+	startDaemon(t)()
+	for sink, want := range map[string]string{
+		"c=moved destination = 'acme'":   isRenamed,
+		"c=picky destination = 'globex'": isNew,
+		"c=picky":                        isNew,
+	} {
+		s.configure(sink, "b=healthy")
+		s.want(0, "config check", want)
+	}
+}
+
+func TestTheCheckCountsWhatEachChangeDoesToTheBacklog(t *testing.T) {
+	s := newTwoSinks(t)
+	s.leaveBacklog()
+	s.configure("a=picky source = ['http']", "b=healthy", "c=new")
+	s.want(0, "config check", "sink a gives up 2 records", "sink c will also get 2 records")
+	startDaemon(t)
+	if discarded := s.status().Sinks[0].Balance.Causes.Discarded; discarded != 2 {
+		t.Errorf("sink a counts %d records as given up", discarded)
 	}
 }

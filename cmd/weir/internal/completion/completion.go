@@ -12,6 +12,7 @@
 //	unfinished lines                             Complete   Pending    Pending
 //	unknown, because the WAL is stalled          Complete   Pending    Pending
 //	dead letters, or unreadable segments         Failed     Failed     Failed
+//	records that wait for a removed sink         Failed     Failed     Failed
 //	a loss that no operator has acknowledged     Failed     Failed     Failed
 //	the same, if it was a deliberate discard     Failed     Complete   Failed
 //	unreadable tailed files                      Complete   Failed     Failed
@@ -51,6 +52,7 @@ type Rest struct {
 	HeldBacklogs    int  // in the hand-off's bucket, by weirs that are alive
 	CannotStore     bool // the sources wait for the WAL, perhaps with records
 
+	OfRemoved          int64 // records that wait for a sink that is no longer configured
 	Dead               int64
 	UnclaimedBacklogs  int // in the hand-off's bucket; weir is busy as long as it can adopt one of them
 	UnreadablePaths    int
@@ -71,7 +73,7 @@ func (r Rest) HasBacklog() bool {
 
 // Plain is the verdict of weir drain wait without --strict. It waits only for the backlog.
 func (r Rest) Plain() Verdict {
-	isKept := r.Parked > 0 || r.Dead > 0 || r.UnreadableSegments > 0
+	isKept := r.Parked > 0 || r.Dead > 0 || r.OfRemoved > 0 || r.UnreadableSegments > 0
 	isLost := len(r.Losses) > 0 || r.HasLostItems
 	switch {
 	case r.HasBacklog():
@@ -85,7 +87,7 @@ func (r Rest) Plain() Verdict {
 // Strict is Complete only if everything has arrived.
 func (r Rest) Strict() Verdict {
 	mayStillArrive := r.Parked > 0 || r.UnfinishedLines > 0 || r.CannotStore || r.HeldBacklogs > 0
-	refused := r.Dead > 0 || r.ItemsDiscarded > 0 || r.HasLostItems
+	refused := r.Dead > 0 || r.OfRemoved > 0 || r.ItemsDiscarded > 0 || r.HasLostItems
 	unreadable := r.UnreadablePaths > 0 || r.UnreadableSegments > 0 || r.UnclaimedBacklogs > 0
 	switch {
 	case r.HasBacklog() || mayStillArrive:
@@ -105,16 +107,17 @@ func (r Rest) AtExit() Verdict {
 	return r.Strict()
 }
 
-// AddQueue counts a dead-letter queue. The parked records of a removed sink are on their way to other sinks, which
-// have yet to try them.
-func (r *Rest) AddQueue(q admin.DeadLetters, removed bool) {
+// AddQueue counts the dead-letter queue of a configured sink.
+func (r *Rest) AddQueue(q admin.DeadLetters) {
 	r.Dead += q.Records - q.Parked - q.Requeued
 	r.Requeued += q.Requeued
-	if removed {
-		r.Requeued += q.Parked
-	} else {
-		r.Parked += q.Parked
-	}
+	r.Parked += q.Parked
+}
+
+// AddRemoved counts what a removed sink has left. waiting includes the letters that are not dead.
+func (r *Rest) AddRemoved(waiting int64, q admin.DeadLetters) {
+	r.OfRemoved += waiting
+	r.Dead += q.Final
 }
 
 // AddOutbox counts the rows that were committed before a wait began. The held and dead ones are in a dead-letter queue
@@ -147,9 +150,9 @@ func Of(st *admin.Status) Rest {
 		UnreadableSegments: st.Quarantine.Unreadable, ItemsDiscarded: st.ItemsDiscarded(),
 		Losses: Losses(st.Conditions), HasLostItems: slices.ContainsFunc(st.Conditions, isLossOfItems),
 	}
-	r.AddQueue(st.DeadLetters, false)
+	r.AddQueue(st.DeadLetters)
 	for _, removed := range st.RemovedSinks {
-		r.AddQueue(removed.DeadLetters, true)
+		r.AddRemoved(removed.Waiting, removed.DeadLetters)
 	}
 	searching := files.Starting || st.Quarantine.Rereading || st.Stale
 	holdsParked := r.Parked > 0 && slices.ContainsFunc(st.Conditions, isHeld)

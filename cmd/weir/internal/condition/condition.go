@@ -59,6 +59,7 @@ var kinds = []kind{
 	{"certificate_expiring", 0},
 
 	{"key_missing", delivered},
+	{"removed_sink", delivered},
 	{"over_limit", delivered | loss},
 	{"delivery_stalled", delivered | delays | stall},
 	{"dead_letters_stalled", delivered | delays | stall},

@@ -54,7 +54,7 @@ func (s sinkJudge) losses() {
 	}
 	if n := lost[tally.Discarded]; n > 0 {
 		s.report("discarded", admin.Warn, "An operator discarded "+units.Count(n, "record")+s.named("of")+".",
-			"What weir drain discard gives up is never delivered")
+			"weir never delivers what weir drain discard gives up, nor the backlog of a source that a sink stops selecting")
 	}
 	if n := lost[tally.Items]; n > 0 {
 		s.report("items_discarded", admin.Warn, "The endpoint"+s.named("of")+" has discarded "+units.Count(n, "item")+".",
@@ -101,16 +101,36 @@ func (j *judge) removedSinks() {
 	if n := j.unacknowledged(tally.OfFormerSinks); n > 0 {
 		j.add(admin.Condition{
 			Name: "removed_sink_losses", Level: admin.Bad,
-			Fact:   "Sinks that were removed or renamed had lost " + units.Count(n, "record") + ".",
+			Fact:   "Sinks that were removed have lost " + units.Count(n, "record") + ".",
 			Remedy: "The log output has the causes",
 		})
 	}
 	for _, r := range j.st.RemovedSinks {
+		j.removedSink(r)
+	}
+}
+
+func (j *judge) removedSink(r admin.RemovedSink) {
+	discard := "weir drain discard --sink-name " + r.Name + " --yes"
+	if r.Waiting == 0 && !r.HoldsLog {
 		j.add(admin.Condition{
 			Name: "removed_sink_letters", Level: admin.Warn, Sink: r.Name,
-			Fact: fmt.Sprintf("The removed sink %s has left %s.", r.Name, r.Describe()),
-			Remedy: "To give them to the sinks that take their source, run: weir deadletter requeue --all " +
-				"--sink-name " + r.Name,
+			Fact:   fmt.Sprintf("The removed sink %s has left %s.", r.Name, r.Describe()),
+			Remedy: "To requeue them, first give a sink that name again and restart weir. To give them up, run: " + discard,
 		})
+		return
 	}
+	c := admin.Condition{
+		Name: "removed_sink", Level: admin.Bad, Sink: r.Name,
+		Fact: fmt.Sprintf("The removed sink %s has %s.", r.Name, units.Count(r.Waiting, "waiting record")),
+		Remedy: "To deliver them, give a sink that name again, with any target, and restart weir. To give them up, " +
+			`restart it with a sink of that name and type = "discard", or run: ` + discard,
+	}
+	if r.Waiting == 0 {
+		c.Fact = fmt.Sprintf("The removed sink %s may have waiting records that weir cannot read at present.", r.Name)
+	}
+	if r.HoldsLog {
+		c.Remedy = "Meanwhile, weir cannot free the later part of the log. " + c.Remedy
+	}
+	j.add(c)
 }

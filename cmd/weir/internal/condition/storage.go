@@ -79,7 +79,9 @@ func nearlyFull(used, limit int64) bool { return limit > 0 && used >= limit/5*4 
 // until its segment is full and is recycled.
 func (j *judge) growing() bool {
 	takesMoreSpace := j.Growth > 0 || j.Growth+j.LetterGrowth > 0
-	return takesMoreSpace && slices.ContainsFunc(j.sinks(), sinkJudge.fallsBehind)
+	holdsLog := func(r admin.RemovedSink) bool { return r.HoldsLog }
+	isHeld := slices.ContainsFunc(j.st.RemovedSinks, holdsLog)
+	return takesMoreSpace && (isHeld || slices.ContainsFunc(j.sinks(), sinkJudge.fallsBehind))
 }
 
 func (s sinkJudge) fallsBehind() bool {
@@ -182,6 +184,13 @@ func (j *judge) letterFiles(format string) string {
 
 // holder names the sink that keeps the log from freeing space, if there are several.
 func (j *judge) holder() string {
+	for _, r := range j.st.RemovedSinks {
+		isLarger := func(s admin.SinkState) bool { return s.BacklogBytes > r.BacklogBytes }
+		if r.HoldsLog && !slices.ContainsFunc(j.st.Sinks, isLarger) {
+			return fmt.Sprintf(". The removed sink %s has the largest backlog: %s", r.Name,
+				units.Count(r.Waiting, "record"))
+		}
+	}
 	for i := range j.st.Sinks {
 		if s := &j.st.Sinks[i]; s.HoldsSpace {
 			return fmt.Sprintf(". Sink %s has the largest backlog: %s", s.Name, units.Count(s.BacklogRecords, "record"))

@@ -19,8 +19,7 @@ func (c *Config) HasSource(name string) bool {
 	return slices.ContainsFunc(c.Routes(), func(r Route) bool { return r.Source == name })
 }
 
-// RoutingOf classifies a route whose source is known. Unlike SourcesFor, it never guesses in favor of a sink: the
-// records were delivered once, so none is lost if the sink does not get them.
+// RoutingOf classifies a route whose source is known. It never guesses in favor of a sink.
 func (c *Config) RoutingOf(s *Sink, r Route) Routing {
 	if !s.selects(r.Source) {
 		return Elsewhere

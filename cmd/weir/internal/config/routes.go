@@ -10,6 +10,7 @@ import (
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/otlp"
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -124,21 +125,32 @@ func (c *Config) takesRequests(source string) bool {
 	return slices.ContainsFunc(c.AllSources(), func(in Source) bool { return in.Name == source && in.hasPaths() })
 }
 
-// SourcesFor returns the numbers of the routes that s gets. The log can still hold records that no sink
-// wants, from an earlier configuration. They go to the sinks that select their source, or else to all.
-func (c *Config) SourcesFor(s *Sink, numbers Numbers) record.SourceSet {
-	var all []record.Source
-	for n, r := range numbers {
-		wanted := slices.ContainsFunc(c.AllSinks(), func(other *Sink) bool { return c.wants(other, r) })
-		selected := slices.ContainsFunc(c.AllSinks(), func(other *Sink) bool { return other.selects(r.Source) })
-		if c.wants(s, r) || !wanted && s.selects(r.Source) || !selected {
-			all = append(all, record.Source(n))
+// SourcesFor returns the numbers of the routes that s selects, and of the former routes that s keeps if it had them.
+//
+// The log can still hold the records of a former route. s selects such a route only if it selects all of its records. It
+// gives up one that it had only if it has stopped selecting a source that is still there.
+func (c *Config) SourcesFor(s *Sink, numbers Numbers) (selects record.SourceSet, keeps tally.SourceBits) {
+	var present, selected tally.SourceBits
+	for _, r := range c.Routes() {
+		if n := numbers.Of(r); n >= 0 {
+			present.Add(record.Source(n))
 		}
 	}
-	if len(all) == len(numbers) {
-		all = nil // also all, and needs no filter
+	for n, r := range numbers {
+		source := record.Source(n)
+		isUnused := r == Route{} // a sink that takes these too needs no filter
+		switch {
+		case present.Has(source):
+			if c.wants(s, r) {
+				selected.Add(source)
+			}
+		case isUnused && len(s.Source) == 0, c.RoutingOf(s, r) == Routed:
+			selected.Add(source)
+		case s.selects(r.Source) || !c.HasSource(r.Source):
+			keeps.Add(source)
+		}
 	}
-	return record.SetOf(all...)
+	return selected.Set(), keeps
 }
 
 // RoutesOf returns the routes of a source: one for each path that a sink selects.

@@ -16,7 +16,7 @@ import (
 )
 
 // A request has a route exactly if a sink selects it, and goes to exactly those sinks. After any change
-// of paths it goes to at least the sinks that select it, and always to one.
+// of paths, no sink that does not select it gains its route.
 func TestRequestsFollowTheirPaths(t *testing.T) {
 	prefixes := rapid.SliceOfN(rapid.SampledFrom([]string{"/", "/a", "/a/", "/a/b", "/a/b/c", "/ab", "/z"}), 0, 2)
 	draw := func(t *rapid.T) *Config {
@@ -42,16 +42,38 @@ func TestRequestsFollowTheirPaths(t *testing.T) {
 			}
 			gets := func(c *Config) func(*Sink) bool {
 				return func(s *Sink) bool {
-					return c.SourcesFor(s, Numbers{0: {Source: Socket}, 5: routes[0]}).Has(record.Source(5))
+					selected, _ := c.SourcesFor(s, Numbers{0: {Source: Socket}, 5: routes[0]})
+					return selected.Has(record.Source(5))
 				}
 			}
 			if slices.ContainsFunc(before.AllSinks(), func(s *Sink) bool { return gets(before)(s) != selects(s) }) ||
-				slices.ContainsFunc(after.AllSinks(), func(s *Sink) bool { return selects(s) && !gets(after)(s) }) ||
-				!slices.ContainsFunc(after.AllSinks(), gets(after)) {
+				slices.ContainsFunc(after.AllSinks(), func(s *Sink) bool { return !selects(s) && gets(after)(s) }) {
 				t.Fatalf("%s of the route %+v goes to the wrong sinks", path, routes[0])
 			}
 		}
 	})
+}
+
+func TestASinkSelectsAllOfAFormerRouteOrKeepsItOnlyIfItHadIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		former         Route
+		sink           Sink
+		selects, keeps bool
+	}{
+		"a removed source":        {former: Route{Source: "gone"}, sink: Sink{Source: []string{Socket}}, keeps: true},
+		"a sink for everything":   {former: Route{Source: "gone"}, selects: true},
+		"a sink for some paths":   {former: Route{Source: "gone"}, sink: Sink{Paths: []string{"/a"}}, keeps: true},
+		"a renamed path":          {former: Route{Source: "in", Path: "/b"}, sink: Sink{Paths: []string{"/a"}}, keeps: true},
+		"a part of the route":     {former: Route{Source: "in", Path: "/a"}, sink: Sink{Paths: []string{"/a/b"}}, keeps: true},
+		"a wider path":            {former: Route{Source: "in", Path: "/a/b"}, sink: Sink{Paths: []string{"/a"}}, selects: true},
+		"a source that it leaves": {former: Route{Source: "in", Path: "/b"}, sink: Sink{Source: []string{Socket}}},
+	} {
+		cfg := &Config{Sources: []Source{{Name: "in", Type: intake.HTTP}}, Sinks: []Sink{c.sink, {Paths: []string{"/z"}}}}
+		selects, keeps := cfg.SourcesFor(&cfg.Sinks[0], Numbers{0: {Source: Socket}, 5: c.former})
+		if selects.Has(5) != c.selects || keeps.Has(5) != c.keeps {
+			t.Errorf("%s: the sink selects it: %t, and keeps it: %t", name, selects.Has(5), keeps.Has(5))
+		}
+	}
 }
 
 func TestSourcesAndPathsAreChecked(t *testing.T) {

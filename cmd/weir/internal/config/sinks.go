@@ -162,8 +162,10 @@ const DefaultName = datadir.DefaultSink
 // Sink is the [sink] section or one [[sink]] table. It holds the options for every sink type.
 type Sink struct {
 	// Name identifies the sink in the status, metrics, logs and file names.
-	Name   string
-	Type   string
+	Name string
+	Type string
+	// Label is sink.destination; see Destination.
+	Label  string
 	Source []string // sources routed to this sink; empty means all
 	Paths  []string // of the requests routed to this sink; empty means all
 	// MaxBacklogBytes is 0 if it is not set; see BacklogLimit.
@@ -303,6 +305,9 @@ func (s *Sink) Declare(set *setting.Set) {
 	section.Choice("type", &s.Type, "Type of sink: "+strings.Join(types, ", ")+
 		". discard keeps no records. Unless it is set, the address of the sink selects it.",
 		types...).Short("sink", "WEIR_SINK")
+	section.Text("destination", &s.Label, "", "A label for where the records go, by which weir recognizes the sink under "+
+		"another name. Set it if one address stands for several places, or several for one. Empty: the type and the "+
+		"target that weir status shows.").Reloads()
 	section.Texts("source", &s.Source, nil, "The sources that a [[sink]] receives: socket, http, otlp, file, or the "+
 		"name of a [[source]]. Empty: all.")
 	section.Texts("paths", &s.Paths, nil, "The requests that the sink receives: those at or under these paths, like "+

@@ -42,9 +42,9 @@ func (v *delivery) hasWork() bool { return v.Undelivered().HasWork() && !v.Stats
 type remains struct {
 	completion.Rest
 	lost uint64 // the records of Losses, as far as they are known
-	// ofRemoved is the part of Rest that is in the queues of removed sinks, which the hand-off does not copy.
-	ofRemoved completion.Rest
-	handedOff handedOff
+	// deadOfRemoved is the part of Dead that removed sinks have left, which the hand-off does not copy.
+	deadOfRemoved int64
+	handedOff     handedOff
 }
 
 // any reports whether anything is left or lost.
@@ -54,9 +54,9 @@ func (r remains) any() bool { return r.withoutHandedOff().AtExit() != completion
 func (r remains) withoutHandedOff() remains {
 	if r.handedOff.isComplete {
 		r.Backlog = 0
-		r.Parked = r.ofRemoved.Parked
-		r.Requeued = r.ofRemoved.Requeued
-		r.Dead = r.ofRemoved.Dead
+		r.Parked = 0
+		r.Requeued = 0
+		r.Dead = r.deadOfRemoved
 	}
 	return r
 }
@@ -67,7 +67,7 @@ func (r remains) hasOnlyCopy() bool {
 	return r.records() > 0 || r.Dead > 0 || r.UnreadableSegments > 0 || r.MissingKeys > 0
 }
 
-func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked }
+func (r remains) records() int64 { return r.Backlog + r.Requeued + r.Parked + r.OfRemoved }
 
 // remaining leaves out the quarantine and the copies. It also returns on a disk that hangs.
 func (sd *shutdown) remaining() (r remains) {
@@ -80,15 +80,15 @@ func (sd *shutdown) remaining() (r remains) {
 			backlog := left.Backlog(shard)
 			largest[shard] = max(largest[shard], own.limitBacklog(shard, backlog.Records, backlog.Spilled))
 		}
-		r.AddQueue(own.limitQueue(left.Queue()), false)
+		r.AddQueue(own.limitQueue(left.Queue()))
 	}
 	for _, records := range largest {
 		r.Backlog += records
 	}
-	for _, q := range sd.sinks.removed {
-		queue := q.Undelivered().Queue()
-		r.AddQueue(queue, true)
-		r.ofRemoved.AddQueue(queue, true)
+	for _, removed := range sd.sinks.removed {
+		left := removed.Remainder(nil)
+		r.AddRemoved(left.Waiting, left.Letters)
+		r.deadOfRemoved += left.Letters.Final
 	}
 	r.MissingKeys = len(sd.storage.codec.Missing())
 	bySink := map[string]account.Losses{}

@@ -40,7 +40,7 @@ func (p *handoffPart) open(cfg *config.Config) error {
 		for i, s := range cfg.AllSinks() {
 			sinks = append(sinks, handoff.Sink{
 				ID: handoff.SinkID{Name: s.Name, Type: s.Type}, Delivery: p.sinks.deliveries[i].Delivery,
-				Sources: p.ownSources(cfg, s), Adopted: record.Source(p.storage.routes.Of(s.AdoptedRoute())),
+				Sources: p.ownSources(p.sinks.deliveries[i].Sources()), Adopted: record.Source(p.storage.routes.Of(s.AdoptedRoute())),
 			})
 		}
 		if err := p.connect(cfg, sinks); err != nil {
@@ -58,8 +58,7 @@ func (p *handoffPart) open(cfg *config.Config) error {
 }
 
 // ownSources returns handoff.Sink.Sources.
-func (p *handoffPart) ownSources(cfg *config.Config, s *config.Sink) (sources []record.Source) {
-	taken := cfg.SourcesFor(s, p.storage.routes)
+func (p *handoffPart) ownSources(taken record.SourceSet) (sources []record.Source) {
 	for n, route := range p.storage.routes {
 		isInUse := route != config.Route{}
 		if isInUse && !route.IsAdopted() && taken.Has(record.Source(n)) {

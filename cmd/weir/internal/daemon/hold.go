@@ -38,23 +38,14 @@ func (set *sinkSet) rememberSink(cfg *config.Config) {
 	}
 }
 
-// isStuck reports whether a sink is held for a reason that its own deliveries cannot end. A sink that gets a copy in
-// parts is held too, but it obeys a pause and a resume.
-func (set *sinkSet) isStuck(v *delivery) bool { return set.holds[v.Name] != "" || v.IsStuck() }
-
-// holdOf returns why a sink is held, or "". If a resume is all that the sink needs, it counts as paused instead.
-func (set *sinkSet) holdOf(v *delivery) string {
-	if v.IsPaused() && !set.isStuck(v) {
-		return ""
-	}
-	return cmp.Or(set.holds[v.Name], v.Hold())
-}
+// holdOf returns why a sink is held, or "".
+func (set *sinkSet) holdOf(v *delivery) string { return cmp.Or(set.holds[v.Name], v.Hold()) }
 
 // whyNotResumed implements admin.Options.Hold.
 func (set *sinkSet) whyNotResumed(sink string) string {
 	for _, v := range set.deliveries {
 		isMeant := sink == "" || sink == v.Name
-		if isMeant && set.isStuck(v) {
+		if isMeant && set.holdOf(v) != "" {
 			return set.holdOf(v)
 		}
 	}

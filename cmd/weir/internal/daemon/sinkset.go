@@ -16,6 +16,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine"
+	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/system/filesystem"
@@ -37,20 +38,19 @@ type sinkSet struct {
 	storingPauses sync.Mutex // held while the files of the pauses change
 
 	downstream *intake.Downstream
-	deliveries []*delivery           // one per sink, in configuration order
-	removed    []engine.RemovedQueue // of the sinks that are no longer configured
-	holds      map[string]string     // why a sink delivers nothing, by its name
+	deliveries []*delivery // one per sink, in configuration order
+	removed    []*engine.RemovedSink
+	holds      map[string]string // why a sink delivers nothing, by its name
 }
 
 // list describes the sinks to the engine, which opens them in this order.
 func (set *sinkSet) list(cfg config.Config) (all []engine.Sink) {
 	set.holds = set.findHolds(&cfg)
-	for i, s := range cfg.AllSinks() {
+	for _, s := range cfg.AllSinks() {
 		described := engine.Sink{
-			Name: s.Name, Cursor: cfg.CursorName(s), Sources: cfg.SourcesFor(s, set.storage.routes),
-			Held: set.holds[s.Name] != "", OrderKey: cfg.DrainOf(s).OrderKey, Target: set.targetOf(s),
-			BacklogLimit: func() int64 { return set.backlogLimit(i) },
+			Name: s.Name, Cursor: cfg.CursorName(s), Held: set.holds[s.Name] != "", Traits: set.traitsOf(s),
 		}
+		described.Selects, described.Keeps = cfg.SourcesFor(s, set.storage.routes)
 		if cfg.LabelsSinks() {
 			described.Labels = []any{"sink", s.Name}
 		}
@@ -67,27 +67,21 @@ func (set *sinkSet) list(cfg config.Config) (all []engine.Sink) {
 	return all
 }
 
-// targetOf returns engine.Sink.Target. A held sink has no destination yet.
-func (set *sinkSet) targetOf(s *config.Sink) string {
+// traitsOf returns engine.Sink.Traits. A held sink has no destination yet.
+func (set *sinkSet) traitsOf(s *config.Sink) sinkplan.Traits {
 	if set.holds[s.Name] != "" {
-		return ""
+		return sinkplan.Traits{}
 	}
-	return s.TargetDigest(set.storage.engine.Instance())
+	return s.Traits(set.storage.engine.Instance())
 }
 
 // noteTargets tells the engine of the destinations after a reload, by which it recognizes a renamed sink.
 func (set *sinkSet) noteTargets(cfg *config.Config) {
-	targets := map[string]string{}
+	traits := map[string]sinkplan.Traits{}
 	for _, s := range cfg.AllSinks() {
-		targets[s.Name] = set.targetOf(s)
+		traits[s.Name] = set.traitsOf(s)
 	}
-	set.storage.engine.SetTargets(targets)
-}
-
-// backlogLimit implements engine.Sink.BacklogLimit for the sink with that index.
-func (set *sinkSet) backlogLimit(sink int) int64 {
-	cfg := set.settings.config()
-	return cfg.AllSinks()[sink].BacklogLimit(set.storage.engine.MaxBytes())
+	set.storage.engine.SetTraits(traits)
 }
 
 // opened completes the set once the engine is open.
@@ -95,7 +89,7 @@ func (set *sinkSet) opened(cfg *config.Config) {
 	for _, v := range set.deliveries {
 		set.downstream.SetOrder(v.Name, v.State().Order)
 	}
-	set.removed = set.storage.engine.Removed()
+	set.removed = set.storage.engine.Removed
 	set.rememberSink(cfg)
 	set.findTemporaryOutputs(cfg)
 	set.logHints(cfg)
@@ -189,10 +183,12 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 // letters returns the dead letters of each sink, with those of removed sinks first.
 func (set *sinkSet) letters() (all []admin.LetterStore) {
 	cfg := set.settings.config()
-	for _, q := range set.removed {
-		all = append(all, admin.LetterStore{
-			Sink: q.Name, Store: q.Letters, Removed: true, Rewinds: set.storage.engine.Rewinds,
-		})
+	for _, r := range set.removed {
+		dropping := func(letters []record.Coordinate) error {
+			r.NoteDropping(cfg.WAB.Dir, letters)
+			return nil
+		}
+		all = append(all, admin.LetterStore{Sink: r.Name, Store: r.Letters, Removed: true, Dropping: dropping})
 	}
 	for _, v := range set.deliveries {
 		dropping := func(letters []record.Coordinate) error {
@@ -246,6 +242,13 @@ func (set *sinkSet) discard(ctx context.Context, sink string) (uint64, error) {
 		if v.Name == sink {
 			n, err := v.Discard(context.WithoutCancel(ctx), tally.Discarded, 0)
 			set.unlimited.Warn("an operator discarded a sink's backlog", "sink", sink, "records", n)
+			return n, err
+		}
+	}
+	for _, r := range set.removed {
+		if r.Name == sink {
+			n, err := set.storage.engine.DiscardRemoved(r)
+			set.unlimited.Warn("an operator discarded what a removed sink had left", "sink", sink, "records", n)
 			return n, err
 		}
 	}

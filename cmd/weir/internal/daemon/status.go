@@ -90,9 +90,12 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		st.ConfigFile = disk.configFile
 	}
 	st.MissingKeys = rp.keyStore.missingKeys()
-	for _, q := range rp.sinks.removed {
-		if letters := q.Undelivered().Queue(); letters.Records > 0 {
-			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{Name: q.Name, DeadLetters: letters})
+	for _, r := range rp.sinks.removed {
+		if left := r.Remainder(disk.quarantined.skipped); left.HoldsLog || left.Letters.Records > 0 {
+			st.RemovedSinks = append(st.RemovedSinks, admin.RemovedSink{
+				Name: r.Name, Waiting: left.Waiting, HoldsLog: left.HoldsLog, BacklogBytes: left.LogBytes,
+				DeadLetters: left.Letters,
+			})
 		}
 	}
 	var undelivered []account.Undelivered

@@ -3,7 +3,9 @@ package inventory
 import (
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/engine/datadir"
+	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/storage/segment"
+	"github.com/weir-agent/weir/wab/record"
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
@@ -11,9 +13,9 @@ import (
 // check prints its effects.
 type Plan struct {
 	config.Update
-	// Numbers has a number for each route. If Renumbered is set, they differ from the stored ones.
-	Numbers    config.Numbers
-	Renumbered bool
+	// Numbers has a number for each route. Routes.Fresh has those that differ from the stored ones.
+	Numbers config.Numbers
+	Routes  sinkplan.Routes
 
 	// NewKeys are the keys that a reload brings, or nil if they stay.
 	NewKeys [][]byte
@@ -53,6 +55,16 @@ func NewPlan(data vfs.FS, codec *segment.Codec, running *Running, next config.Co
 	if err != nil {
 		return nil, err
 	}
-	p.Renumbered = p.Numbers != stored
+	for n, route := range p.Numbers {
+		if route != stored[n] {
+			p.Routes.Fresh.Add(record.Source(n))
+		}
+		if route == (config.Route{}) {
+			p.Routes.Unused.Add(record.Source(n))
+		}
+		if route.IsOutbox || route.IsAdopted() {
+			p.Routes.Copies.Add(record.Source(n))
+		}
+	}
 	return p, nil
 }

@@ -613,6 +613,41 @@ def copying(w: Work) -> None:
     w.want["order"] = [r["key"] for r in w.endpoint.accepted]
 
 
+def migrating(w: Work) -> None:
+    def configure(**sources_of: list[str]) -> None:
+        text = config('compression = "zstd"\n', "[drain]\norder_key = '{.order}'\n" + "".join(
+            f'[[sink]]\nname = "{name}"\ntype = "http"\nsource = {json.dumps(sources)}\n[sink.http]\n'
+            f'url = "http://127.0.0.1:@ENDPOINT@/{name}"\n' for name, sources in sources_of.items()))
+        w.configure(text.replace("64KiB", "4MiB") if "removed" in sources_of else text)  # the last segments are kept
+
+    def letters_of(sink: str) -> int:
+        return len(lines(w.run("weir deadletter export --sink-name", sink, check=False)))
+
+    def parked() -> int:
+        w.push([b'{"order": "other"}'])  # shows that the endpoint works
+        return json.loads(w.run("weir status --json"))["sinks"][0]["dead_letters"]["records"]
+    records = [json.dumps({"order": "stuck", "step": n, "text": "0" * 250_000}).encode() for n in range(48)]
+    w.endpoint.status = lambda _path, body: 500 if b"stuck" in body else 200
+    configure(removed=["socket"], heir=["file"])
+    p = w.weir()
+    w.push(records)
+    until(lambda: parked() == len(records))
+    until(lambda: json.loads(w.run("weir status --json"))["backlog_records"] == 0)
+    stop(p)
+    configure(heir=["socket", "file"])
+    p = w.start("weir run")
+    while not (any(w.dir.glob("data/deadletter.heir/letters_*.log")) and letters_of("heir")):
+        p.send_signal(signal.SIGCONT)  # the migration takes only a fraction of a second, so weir runs in short steps
+        time.sleep(0.002)
+        p.send_signal(signal.SIGSTOP)
+    stop(p, signal.SIGKILL)
+    if not (letters_of("heir") and letters_of("removed")):
+        raise AssertionError("weir was not killed during the migration; try again")
+    for reserve in w.dir.glob("data/deadletter*/reserve"):  # they are large; the kind parked covers them
+        reserve.unlink()
+    w.finish(records)
+
+
 def withdrawn(w: Work) -> None:
     """DATABASE_URL must name an empty PostgreSQL database. The golden configuration has no outbox, and needs none."""
     def stored() -> int:
@@ -765,7 +800,7 @@ def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
     later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, backfilled, verified, subscribed,
-             connected, continued, copying, withdrawn, lapsed)
+             connected, continued, copying, withdrawn, lapsed, migrating)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
