@@ -83,7 +83,9 @@ func ExampleQueue_DeadLetters() {
 
 	ctx := context.Background()
 	check(q.Push(ctx, []byte(`{"order":1}`), []byte("oops")))
-	check(q.Wait(ctx))
+	if err := q.Wait(ctx); !errors.Is(err, spool.ErrUndelivered) { // the dead letter causes that error
+		check(err)
+	}
 	fmt.Printf("%+v\n", q.Stats())
 	for letter, err := range q.DeadLetters() {
 		check(err)

@@ -56,6 +56,7 @@ const (
 
 // weirConfig uses small sizes and short intervals, so that faults always hit work in progress.
 const weirConfig = `shutdown_timeout = "5s"
+fail_if_undelivered = false # The disk may be a tmpfs.
 [wab]
 segment_bytes = "1MiB"
 min_free_bytes = 0

@@ -85,7 +85,7 @@ func (e *exitTotals) compare(t *testing.T, before, after []exit) {
 		e.situations[fmt.Sprintf("%s: exit %d", old.command, old.status)]++
 		i := slices.IndexFunc(after, func(other exit) bool { return other.command == old.command })
 		if i < 0 {
-			if _, isRefused := refusalIn(after); !isRefused { // A new refusal is a difference of its own.
+			if !hasEndedAtADifference(before, after) {
 				t.Errorf("%s: not reached after the upgrade", old.command)
 			}
 			continue
@@ -101,6 +101,14 @@ func (e *exitTotals) compare(t *testing.T, before, after []exit) {
 		}
 		e.intended[intended]++
 	}
+}
+
+// hasEndedAtADifference reports whether the later trial has ended with a new failure, which compare judges too.
+func hasEndedAtADifference(before, after []exit) bool {
+	last := after[len(after)-1]
+	return last.status != 0 && slices.ContainsFunc(before, func(old exit) bool {
+		return old.command == last.command && old.status == 0
+	})
 }
 
 // refusalIn returns the check whose failure has kept a trial from starting the daemon.

@@ -106,7 +106,15 @@ func (r *trial) runDaemon() {
 	}
 	r.note("config check --strict", "beside the daemon")
 
-	sinks := r.status().Sinks
+	st := r.status()
+	hasOutbox := slices.ContainsFunc(st.Sources, func(s admin.SourceState) bool { return s.Outbox != nil })
+	if hasOutbox || st.Handoff != nil {
+		return // Without their servers, the status depends on how soon an attempt has failed.
+	}
+	if r.tables["sink"] == nil && r.note("status --check", "without a chosen sink").status != 0 {
+		return // It holds its records.
+	}
+	sinks := st.Sinks
 	if slices.ContainsFunc(sinks, needsOwnServer) {
 		r.monitor("without records")
 	} else {
@@ -153,7 +161,7 @@ func (r *trial) sendRecord(id string) {
 		r.sendRequest(addresses[0].(string), http.Header{}, sampleLogs)
 		return
 	}
-	if sources := r.sections("source", "http"); len(sources) > 0 {
+	if sources := r.sections("source", "http"); len(sources) > 0 && sources[0]["cert_file"] == nil {
 		r.sendRequest(sources[0]["listen"].(string), r.signature(sources[0], id, event), event)
 		return
 	}
@@ -195,7 +203,7 @@ func (r *trial) sendRequest(address string, header http.Header, body string) {
 	defer conn.Close()
 	must(r.t, conn.SetDeadline(time.Now().Add(launch.Timeout)))
 
-	request, err := http.NewRequest(http.MethodPost, "http://localhost/v1/logs", strings.NewReader(body))
+	request, err := http.NewRequest(http.MethodPost, "http://localhost"+r.selectedPath(), strings.NewReader(body))
 	must(r.t, err)
 	request.Header = header
 	request.Header.Set("Content-Type", "application/json")
@@ -206,4 +214,14 @@ func (r *trial) sendRequest(address string, header http.Header, body string) {
 	if response.StatusCode/100 != 2 {
 		r.t.Fatalf("the source at %s answers %s", address, response.Status)
 	}
+}
+
+// selectedPath returns a path that some sink receives.
+func (r *trial) selectedPath() string {
+	const ofLogs = "/v1/logs"
+	sinks := r.status().Sinks
+	if slices.ContainsFunc(sinks, func(s admin.SinkState) bool { return s.Paths == nil || slices.Contains(s.Paths, ofLogs) }) {
+		return ofLogs
+	}
+	return sinks[0].Paths[0]
 }
