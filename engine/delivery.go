@@ -33,6 +33,7 @@ type Delivery struct {
 	plan     sinkplan.Sink
 	account  *account.Account
 	copies   *tracking.Sink
+	patience *patience
 	outages  *observe.Outages
 	restarts chan restart
 	stopped  chan struct{} // closed when run returns
@@ -87,6 +88,7 @@ func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
 	o.SourceSet = d.plan.Sources
 	o.Observer = observe.Drain(d.Log, d.outages, d.account)
 	o.Host = d.spec.Host
+	o.Host.MaySkip = func(since time.Time) bool { return d.patience.isOver(since, o.NeverOvertake) }
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if fresh != nil {
@@ -102,6 +104,7 @@ func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
 	if d.state.drain != nil {
 		d.before = total(d.before, d.state.drain.Stats())
 	}
+	d.patience.noteChange(d.state.options.NeverOvertake, o.NeverOvertake)
 	d.state.drain = next
 	d.state.options = o
 	d.state.running, d.state.stop = context.WithCancel(context.Background())

@@ -35,7 +35,7 @@ import (
 
 // Options configures an Engine.
 type Options struct {
-	// WAL gets its FS and OtherBytes from Open. Of its Observer, only Skipping, Synced and RetainedLost are used.
+	// WAL gets its FS, OtherBytes and MaySkip from Open. Of its Observer, only Skipping, Synced and RetainedLost are used.
 	// Its Codec and its Rand also serve the DLQs.
 	WAL        wab.Options
 	QueueBytes int64  // the limit of each DLQ
@@ -65,7 +65,7 @@ type Sink struct {
 	Labels  []any // for its log output
 	// Open returns the sink, which the engine then owns. The engine sets SourceSet and Observer in the options.
 	Open func(*Delivery) (sinks.Sink, drain.Options, error)
-	// Host goes to each drain of the sink. The engine sets its Copies, Thresholds and Turns.
+	// Host goes to each drain of the sink. The engine sets its Copies, MaySkip, Thresholds and Turns.
 	Host host.Options
 }
 
@@ -88,9 +88,10 @@ type Engine struct {
 	latestRoster   sinkplan.Roster // guarded by changingRoster
 
 	rereading sync.Mutex // held while a DLQ is read again
-	// locked has the DLQs that need missing keys, by their sinks, until lockedUntil. Open owns it, and then awaitKeys.
+	// locked has the DLQs that need missing keys, by their sinks, while they wait. Open owns it, and then awaitKeys.
 	locked      map[string]lockedQueue
-	lockedUntil time.Time
+	lockedSince time.Time
+	patience    patience
 
 	limiting sync.Mutex // calls of wab.Log.SetLimits must not overlap
 	maxBytes int64      // guarded by limiting
@@ -116,7 +117,9 @@ func Open(data vfs.FS, o Options) (*Engine, error) {
 	e := &Engine{Watch: new(stages.Watch), opts: o, reclaims: make(chan struct{}, 1), done: make(chan struct{})}
 	e.data = watchDisk(data, e.Watch)
 	e.locked = map[string]lockedQueue{}
-	e.lockedUntil = time.Now().Add(cmp.Or(o.WAL.ReadTimeout, wab.Defaults().ReadTimeout))
+	e.lockedSince = time.Now()
+	e.patience.timeout = cmp.Or(o.WAL.ReadTimeout, wab.Defaults().ReadTimeout)
+	e.patience.strictSinks.Add(1)
 	stored := readCursors(data)
 	if err := e.openWAL(); err != nil {
 		return nil, err
@@ -124,6 +127,7 @@ func Open(data vfs.FS, o Options) (*Engine, error) {
 	if err := e.openSinks(stored); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}
+	e.patience.strictSinks.Add(-1)
 	e.watchStages()
 	return e, nil
 }
@@ -155,6 +159,7 @@ func (e *Engine) openWAL() (err error) {
 			e.damage.Skipping(shard, d)
 		}
 	}
+	o.MaySkip = e.patience.maySkip
 	o.Turns = e.opts.Turns
 	if e.wal, err = wab.Open("", o); err != nil {
 		return err
@@ -225,7 +230,7 @@ func (e *Engine) openDelivery(s Sink, plan sinkplan.Sink, stored *sinkplan.Store
 	s.Host.Turns = e.opts.Turns
 	s.Host.Copies = copies
 	d := &Delivery{Queue: queue, account: account.Open(o), Log: e.opts.Log.With(s.Labels...), spec: s, plan: plan}
-	d.copies = copies
+	d.copies, d.patience = copies, &e.patience
 	e.Deliveries = append(e.Deliveries, d)
 	return d.open(e.opts.Unlimited.With(s.Labels...))
 }

@@ -16,7 +16,7 @@ import (
 //
 //	the sink                                                    is held until
 //	has swapped its name with another                           a start gives it another name
-//	keeps an order, and its DLQ needs a missing encryption key  the DLQ is read, or wab.Options.ReadTimeout has passed
+//	keeps an order, and its DLQ needs a missing encryption key  the DLQ is read, or its patience is over
 
 // unlockInterval is how often the engine looks whether a missing key is back.
 const unlockInterval = time.Second
@@ -47,9 +47,11 @@ func (e *Engine) noteMissingKeys(q Queue) {
 // awaitKeys reads the locked DLQs as soon as their keys are back, and ends the holds.
 func (e *Engine) awaitKeys(ctx context.Context, own turn.Turn) {
 	for len(e.locked) > 0 && own.Sleep(ctx, unlockInterval) {
-		isTooLate := !time.Now().Before(e.lockedUntil)
 		for _, q := range e.Queues() {
-			if isTooLate || e.unlock(q) {
+			neverOvertakes := slices.ContainsFunc(e.Deliveries, func(d *Delivery) bool {
+				return d.Name == q.Name && d.State().options.NeverOvertake
+			})
+			if e.patience.isOver(e.lockedSince, neverOvertakes) || e.unlock(q) {
 				delete(e.locked, q.Name)
 			}
 		}
@@ -86,8 +88,12 @@ func (e *Engine) whyHeld(d *Delivery) string {
 	locked, isLocked := e.locked[d.Name]
 	mayHideEarlier := locked.mayHideWaiting || account.DeadBlocksKey(o)
 	if isLocked && account.KeepsOrder(o) && mayHideEarlier {
+		otherwise := "After wab.read_timeout, weir goes on with later records"
+		if o.NeverOvertake {
+			otherwise = "To go on without them, run: weir drain skip-unreadable"
+		}
 		return "To keep the order, it first needs the earlier records in its dead-letter queue, which need a missing " +
-			"encryption key. Restore the key. After wab.read_timeout, weir goes on with later records"
+			"encryption key. Restore the key. " + otherwise
 	}
 	return ""
 }

@@ -53,20 +53,21 @@ type world struct {
 	turn      turn.Turn           // of the test's goroutine
 	trace     *tracer             // nil unless runs are compared
 
-	disk       *vfstest.Disk
-	faults     *vfstest.Injector
-	limits     *threshold.Set
-	shards     int
-	keys       [][]byte // the newest first; empty without encryption
-	lacksKeys  bool     // all but the newest
-	codec      *segment.Codec
-	endpoints  []*endpoint // of the configured sinks
-	removed    []*endpoint // of the sinks that were removed in this period
-	sinksMade  int
-	openSinks  atomic.Int64
-	engine     *engine.Engine // nil while it is stopped
-	stopEngine func() error
-	relay      *relay // nil until the history has a tracked source
+	disk         *vfstest.Disk
+	faults       *vfstest.Injector
+	limits       *threshold.Set
+	shards       int
+	keys         [][]byte // the newest first; empty without encryption
+	lacksKeys    bool     // all but the newest
+	isUnattended bool     // nobody gives up waiting for unreadable records
+	codec        *segment.Codec
+	endpoints    []*endpoint // of the configured sinks
+	removed      []*endpoint // of the sinks that were removed in this period
+	sinksMade    int
+	openSinks    atomic.Int64
+	engine       *engine.Engine // nil while it is stopped
+	stopEngine   func() error
+	relay        *relay // nil until the history has a tracked source
 
 	settled      int // events from before this period
 	beforeNewKey int // events from before the newest key
@@ -242,6 +243,10 @@ func (w *world) start() (err error) {
 		ofRun.Wait()
 		ran <- e.Run(ctx)
 	}()
+	neverOvertakes := func(p *endpoint) bool { return p.options.NeverOvertake }
+	if !w.isUnattended && slices.ContainsFunc(w.endpoints, neverOvertakes) {
+		time.AfterFunc(readTimeout-time.Microsecond, e.SkipUnreadable) // as the operator would
+	}
 	w.engine = e
 	w.stopEngine = func() error {
 		cancel()

@@ -14,7 +14,10 @@ import (
 
 // damageHandler quarantines damage and tracks read errors. A failed read is not damage: readers
 // wait for up to Options.ReadTimeout (wab/README.md, "What a read error does").
-type damageHandler struct{ *shardState }
+type damageHandler struct {
+	*shardState
+	cursor *cursorStore
+}
 
 // report quarantines damage in f. Nothing is copied from a partial segment, which is moved whole.
 func (h damageHandler) report(f *segmentFile, src vfs.File, d segfile.Damage) error {
@@ -116,7 +119,11 @@ func (h damageHandler) readFails(f *segmentFile, err error) (partial bool) {
 			since = first
 		}
 	}
-	if time.Since(since) >= h.log.opts.ReadTimeout {
+	isOver := time.Since(since) >= h.log.opts.ReadTimeout
+	if maySkip := h.log.opts.MaySkip; maySkip != nil && f.fate(h.cursor.Next) == waits {
+		isOver = maySkip(since)
+	}
+	if isOver {
 		f.giveUpReading()
 	}
 	return f.isPartial()

@@ -62,6 +62,9 @@ type Options struct {
 	// ReadTimeout is how long reads of a segment may fail before readers skip the unreadable parts;
 	// default 10 min. The whole file then moves to quarantine.
 	ReadTimeout time.Duration
+	// MaySkip, if not nil, decides in place of ReadTimeout whether readers skip unprocessed records that have been
+	// unreadable since that time. It must not block, or call the log.
+	MaySkip func(since time.Time) bool
 	// MaxWriters limits the writers whose progress is kept, default 100,000, and WriterIdleTime is how
 	// long it is kept after their last record, default 7 days. Writers with a value are exempt.
 	// Those with a Naming never expire, and may be MaxWriters more.

@@ -21,6 +21,8 @@ type disk struct {
 	removing chan struct{} // see Queue
 	failed   func(error)   // Queue.StoreFailed
 
+	maySkip func(since time.Time) bool // Queue.MaySkip
+
 	started       time.Time
 	busy          bool
 	closed        bool      // the store is

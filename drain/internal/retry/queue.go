@@ -19,6 +19,8 @@ import (
 type Queue struct {
 	// StoreFailed, if it is set before Run, gets the errors of the store.
 	StoreFailed func(error)
+	// MaySkip, if it is set before Run, is that of host.Options.
+	MaySkip func(since time.Time) bool
 
 	store  *deadletter.Store
 	sender *send.Sender
@@ -57,7 +59,7 @@ func (q *Queue) Run(ctx context.Context, shards Shards, reporter Reporter) error
 	keys := &keyOrder{index: &q.index, store: q.store, shards: shards, sender: q.sender}
 	d := &disk{
 		store: q.store, index: &q.index, keys: keys, loop: loop, sender: q.sender, shards: shards, reporter: reporter,
-		removing: q.removing, started: time.Now(), scanAt: time.Now(), failed: q.StoreFailed,
+		removing: q.removing, started: time.Now(), scanAt: time.Now(), failed: q.StoreFailed, maySkip: q.MaySkip,
 	}
 	w := &worker{
 		index: &q.index, keys: keys, disk: d, loop: loop, sender: q.sender, shards: shards, reporter: reporter,

@@ -82,9 +82,12 @@ func (d *disk) scan(start time.Time) {
 }
 
 // awaitsWholeScan reports whether a scan that has missed letters is of no use. They may be the first of any key, so a
-// sink with an order key waits for them, as long as the log does by default for a segment that it cannot read.
+// sink with an order key waits for them, as the log does for a segment that it cannot read.
 func (d *disk) awaitsWholeScan(now time.Time) bool {
 	isInTime := now.Sub(d.started) < wab.Defaults().ReadTimeout
+	if d.maySkip != nil {
+		isInTime = !d.maySkip(d.started)
+	}
 	return !d.index.loaded && isInTime && d.sender.Router.Plan.Keyed()
 }
 

@@ -4,6 +4,7 @@ package host
 
 import (
 	"context"
+	"time"
 
 	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
@@ -23,6 +24,9 @@ type Options struct {
 	CallsFunction bool
 	// QueueFailed is called when the drain cannot read or change a record in the dead-letter queue.
 	QueueFailed func(error)
+	// MaySkip reports whether a sink with an order key goes on without the letters that have been unreadable since that
+	// time. By default, it does so after the log's default ReadTimeout.
+	MaySkip func(since time.Time) bool
 	// Copies follows the records whose source keeps the original, and may take them back.
 	Copies Copies
 

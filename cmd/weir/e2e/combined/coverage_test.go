@@ -83,6 +83,7 @@ var omittedCommands = []omission{
 		"deadletter show", "deadletter export",
 		"quarantine list", "quarantine show", "quarantine salvage", "segment attest", "segment dump", "segment inspect",
 		"segment list", "version", "where"),
+	omit("TestEngineHistories draws missing keys, and gives up waiting for them", "drain skip-unreadable"),
 	omit("a history reads the same status from the admin socket", "status"),
 	omit("its page calls the routes that the other commands call", "open"),
 	omit("it does not use the data directory", "config init", "receive", "secret generate", "sink try"),

@@ -448,6 +448,20 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
+func TestAdviceToSkipAnUnreadableSegment(t *testing.T) {
+	testtier.Full(t)
+	t.Parallel()
+	s := newSite(t, map[string][]string{onlySink: nil})
+	s.keyWait = "1h"
+	s.start()
+	hideSegment(s)
+	s.until("the wait", func(st admin.Status) bool { return hasCondition(&st, "read_failing") })
+	s.run("status", "run: weir drain skip-unreadable")
+	s.run("drain skip-unreadable")
+	s.follow("unreadable", adviceCases["unreadable"])
+	s.repair()
+}
+
 func TestAdviceOnOTLP(t *testing.T) {
 	testtier.Full(t)
 	t.Parallel()

@@ -52,6 +52,8 @@ type Options struct {
 	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
 	// and whose id begins with prefix. It returns their ids.
 	SetAside func(ctx context.Context, sink, prefix string) ([]string, error)
+	// SkipUnreadable ends the wait for the records that cannot be read at present.
+	SkipUnreadable func()
 	// Discard gives up the backlog of the named sink, and returns the number of records.
 	Discard func(ctx context.Context, sink string) (uint64, error)
 	// Acknowledge ends the conditions that are losses, and returns them.
@@ -183,6 +185,10 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 			return
 		}
 		httpadmin.Text(w, http.StatusOK, text)
+	})
+	mux.HandleFunc("POST /api/v1/drain/skip-unreadable", func(w http.ResponseWriter, _ *http.Request) {
+		o.SkipUnreadable()
+		httpadmin.Text(w, http.StatusOK, "delivery goes on without the records that cannot be read, if there are any\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/discard", func(w http.ResponseWriter, r *http.Request) {
 		n, err := o.Discard(r.Context(), o.presentName(r.URL.Query().Get("sink")))

@@ -33,7 +33,7 @@ func newDrain(s streams) *cobra.Command {
 		postAndPrint(sub, s, func() string { return "/api/v1/drain/" + verb.use + "?sink=" + url.QueryEscape(*sink) })
 		cmd.AddCommand(sub)
 	}
-	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s), newDrainDiscard(s))
+	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s), newDrainSkipUnreadable(s), newDrainDiscard(s))
 	return cmd
 }
 
@@ -51,5 +51,17 @@ func newDrainSetAside(s streams) *cobra.Command {
 	postAndPrint(cmd, s, func() string {
 		return "/api/v1/drain/set-aside?" + url.Values{"sink": {*sink}, "id": {cmd.Flags().Arg(0)}}.Encode()
 	})
+	return cmd
+}
+
+func newDrainSkipUnreadable(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "skip-unreadable", Short: "Stop waiting for records that cannot be read",
+		Long: "Lets all sinks go on without the records that a read error or a missing key hides at present. Without " +
+			"this command, they wait for wab.read_timeout, or without a limit if a sink has drain.never_overtake. " +
+			"Nothing is deleted: records that become readable again are delivered then, out of order.",
+		Example: "  weir drain skip-unreadable",
+	}
+	postAndPrint(cmd, s, func() string { return "/api/v1/drain/skip-unreadable" })
 	return cmd
 }

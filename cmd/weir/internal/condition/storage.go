@@ -17,8 +17,9 @@ func (j *judge) storage() {
 	if len(st.MissingKeys) > 0 {
 		j.add(admin.Condition{
 			Name: "key_missing", Level: admin.Bad,
-			Fact:   "Records are waiting for the missing key " + strings.Join(st.MissingKeys, " and ") + ".",
-			Remedy: "Put it back among the keys and run: weir reload. To see what needs it, run: weir key list",
+			Fact: "Records are waiting for the missing key " + strings.Join(st.MissingKeys, " and ") + ".",
+			Remedy: "Put it back among the keys and run: weir reload. To see what needs it, run: weir key list. " +
+				"To go on without it, run: weir drain skip-unreadable",
 		})
 	} else if n := st.Quarantine.Unreadable; st.Quarantine.Rereading {
 		j.add(admin.Condition{
@@ -56,7 +57,7 @@ func (j *judge) fault(shard int, f admin.Fault) {
 			Name: "read_failing", Level: j.levelSince(f.Since),
 			Fact: "Delivery has been waiting for an unreadable segment " + j.since(f.Since) + ".",
 			Remedy: lastError(f.Error) +
-				"Check the disk and the file. After wab.read_timeout, weir goes on with later records",
+				"Check the disk and the file. To go on with later records, run: weir drain skip-unreadable",
 		})
 	default:
 		j.add(admin.Condition{

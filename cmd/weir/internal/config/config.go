@@ -224,7 +224,8 @@ func (w *WAB) declare(s *setting.Section) {
 		AtLeast(time.Second)
 	s.Time("read_timeout", &w.ReadTimeout, def.ReadTimeout, "How long delivery waits for a segment that cannot be "+
 		"read, or for a missing key, before it continues with later records. The skipped records are delivered "+
-		"once they can be read.").AtLeast(time.Millisecond)
+		"once they can be read. If a sink has drain.never_overtake, delivery waits for `weir drain skip-unreadable` "+
+		"instead.").AtLeast(time.Millisecond)
 	s.Choice("compression", &w.Compression, "Compression of the WAL and the dead letters: none or zstd.",
 		"none", "zstd")
 	secret.Declare(s, "key", "the keys that encrypt the WAL and the dead letters, 64 hex digits per line",

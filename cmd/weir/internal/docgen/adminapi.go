@@ -31,6 +31,7 @@ var routes = []route{
 		"POST /api/v1/drain/set-aside", "`id` (required), `sink`",
 		"Makes a dead letter of the record in the way.", "drain set-aside",
 	},
+	{"POST /api/v1/drain/skip-unreadable", "", "Ends the wait for unreadable records.", "drain skip-unreadable"},
 	{"POST /api/v1/drain/discard", "`sink` (required)", "Gives up the backlog.", "drain discard"},
 	{"POST /api/v1/drain/store-cursors", "", "Saves the cursors now.", "where"},
 	{"POST /api/v1/files/scan", "", "Looks for new tailed files and lines now.", "drain wait"},
