@@ -95,7 +95,11 @@ func (w *world) noteStoredLosses() {
 	if w.endpoints == nil {
 		return
 	}
-	stored, _ := sinkplan.Read(w.disk)
+	disk := w.disk
+	if hasCrashed(disk) {
+		disk = disk.Image(vfstest.Choice{Keep: vfstest.KeepNone})
+	}
+	stored, _ := sinkplan.Read(disk)
 	for _, p := range w.endpoints {
 		var discarded int64
 		for name, cursors := range stored.Named {
