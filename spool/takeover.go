@@ -49,21 +49,16 @@ func (disk *storage) refuseOtherSources(e *engine.Engine) error {
 	if err != nil { // the drain deals with what cannot be read, and queueSink with what it finds there
 		disk.log.Warn("cannot check where the waiting records came from", "error", err)
 	}
-	queues, err := datadir.Queues(disk.data)
-	if err != nil {
-		return err
-	}
-	for _, sink := range queues {
-		stored, err := account.OpenStored(filepath.Join(disk.path, datadir.DeadLetterDir(sink)), nil)
-		if err != nil {
-			return err
-		}
-		for letter, err := range stored.All() {
+	own, err := account.OpenStored(filepath.Join(disk.path, datadir.DeadLetterDir(datadir.DefaultSink)), nil)
+	if err == nil {
+		for letter, err := range own.All() {
 			if err == nil && letter.Kind() != deadletter.Dead && isOther(letter.Source) {
 				n++
 			}
 		}
-		stored.Close()
+		own.Close()
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
 	if n == 0 {
 		return nil

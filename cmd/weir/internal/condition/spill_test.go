@@ -73,3 +73,14 @@ func TestAShardWithoutRoomForASegmentDoesNotBlameTheDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestARemovedSinkThatHoldsTheLogMakesItFill(t *testing.T) {
+	for holdsLog, want := range map[bool]string{true: "The removed sink old has the largest backlog: 7 records", false: ""} {
+		s := newScene()
+		s.RemovedSinks = []admin.RemovedSink{{Name: "old", Waiting: 7, HoldsLog: holdsLog, BacklogBytes: 1 << 20}}
+		s.facts.Growth = float64(s.MaxBytes) / 600
+		if text := s.textOf("filling"); !strings.Contains(text, want) || (text != "") != holdsLog {
+			t.Errorf("it holds the log: %t; got %q", holdsLog, text)
+		}
+	}
+}
