@@ -106,7 +106,7 @@ func documentedPairs(t *testing.T, all []configuration) (pairs []documentedPair)
 				delete(others, "url")
 				if key := fmt.Sprint(kind, others); !known[key] {
 					known[key] = true
-					pairs = append(pairs, documentedPair{documentedSink(c.name, kind, section), pairSources})
+					pairs = append(pairs, documentedPair{documentedSink(c.name, kind, section), sourcesFor(section)})
 				}
 			}
 		}
@@ -119,6 +119,17 @@ func documentedPairs(t *testing.T, all []configuration) (pairs []documentedPair)
 		}
 	}
 	return append(pairs, documentedPair{pairSink{title: "sources", kind: "file", start: pairFile}, sources})
+}
+
+// sourcesFor returns the sources for a sink. One that signs needs consent to sign for sources without a secret.
+func sourcesFor(sink map[string]any) []pairSource {
+	sources := slices.Clone(pairSources)
+	for i, s := range sources {
+		if sink["signing_secret_file"] != nil && (s.kind == "http" || s.kind == "otlp") {
+			sources[i].settings += "\nallow_unauthenticated = true"
+		}
+	}
+	return sources
 }
 
 func documentedSink(title, kind string, section map[string]any) pairSink {

@@ -134,7 +134,8 @@ func pairMySQL(t *testing.T) (string, pairQuery) {
 func pairKafka(t *testing.T) (string, pairQuery) {
 	server := kafkatest.Start(t, kafkatest.Config{})
 	server.AddTopic("events", 2)
-	return pairTime + "topic = 'events'\nkey = '{.customer}/{pod}'\nbrokers = '" + server.Address + "'", func(all bool) (answer string) {
+	const settings = "topic = 'events'\nkey = '{.customer|unknown}/{pod|unknown}'\n"
+	return pairTime + settings + "brokers = '" + server.Address + "'", func(all bool) (answer string) {
 		for _, r := range server.Records("events") {
 			if all {
 				answer += fmt.Sprintf("%d %q %d %q %q\n", r.Partition, r.Key, r.Timestamp.UnixMilli(), r.Headers, r.Value)
