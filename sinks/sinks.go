@@ -158,7 +158,6 @@ type Monitor interface {
 	AwaitRequest(ctx context.Context) error
 	AllowRetry() bool
 	IsOrdered() bool
-	RequestedOrder() (key string, neverOvertake bool)
 }
 
 // Progress reports that bytes were sent or an answer arrived, which puts off the caller's timeout.
@@ -203,11 +202,12 @@ func (b Batch) AllowRetry() bool { return b.Monitor == nil || b.Monitor.AllowRet
 func (b Batch) IsOrdered() bool { return b.Monitor != nil && b.Monitor.IsOrdered() }
 
 // RequestedOrder returns the caller's settings order_key and never_overtake, for a destination that must keep them too.
+// A Monitor that has no such method requests none.
 func (b Batch) RequestedOrder() (key string, neverOvertake bool) {
-	if b.Monitor == nil {
-		return "", false
+	if m, ok := b.Monitor.(interface{ RequestedOrder() (string, bool) }); ok {
+		return m.RequestedOrder()
 	}
-	return b.Monitor.RequestedOrder()
+	return "", false
 }
 
 // Verdict classifies the result of sending one record.
