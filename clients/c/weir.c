@@ -940,8 +940,14 @@ enum { WARN_MS = 300 }; /* of an outage, before it is reported */
 enum { BATCH_RECORDS = 512, BATCH_BYTES = 64 << 10 };
 enum { INPUT_BYTES = 3584 }; /* of weir_producer.in; the sender has the rest */
 
+static const char STOPPED_AT_REFUSAL[] = "the producer has stopped at a refused record";
+
 /* Why a connection ends. */
 typedef enum { FAILURE, REFUSAL, FALLBACK } ending;
+
+/* How long a call waits for the daemon: without limit, until the timeout has passed without an outcome, or also only
+ * until connecting fails in a way that a restart does not explain. */
+typedef enum { FOREVER, UNTIL_TIMEOUT, UNTIL_TROUBLE } patience;
 
 /* Records that were not acked. */
 typedef struct __attribute__((packed, may_alias)) {
@@ -956,11 +962,10 @@ typedef struct __attribute__((packed, may_alias)) {
 	uint64_t unanswered;   /* records up to this number were sent without a reply */
 	uint64_t oversized;    /* the number of a record that may fit only a plain Push */
 	size_t batch_records;  /* lowered when the daemon refuses a batch */
-	int64_t failing_since; /* of a daemon that is up and does not ack, or 0 */
 	int64_t down_since;    /* of failed connects, or 0 */
 	int64_t retry_at;
-	uint8_t persistent; /* no record is given up */
-	uint8_t stopped;    /* it was fenced, or has a name and gave records up */
+	int stopped;        /* why a named producer takes no more records, as the errno of its sends, or 0 */
+	uint8_t stalled;    /* a send has waited for its write in vain, and no outcome has come since */
 	uint8_t understood; /* a daemon has sent a Progress */
 	uint8_t told_old, told_twice, told_down;
 	failures unflushed, failed; /* without a callback: since the last flush, and since the last close */
@@ -1067,10 +1072,17 @@ static void report(weir_producer *p, void *tag, weir_status status) {
 	}
 }
 
+/* announce_failure reports the client's error, which records are about to get, if no callback will. */
+static void announce_failure(const weir_producer *p) {
+	if (p->outcome == NULL)
+		(void)fprintf(stderr, "weir: a record without a callback has failed: %s\n", p->client.error.text);
+}
+
 /* settle reports the outcome of the oldest n records. at is the offset in out of the first of
  * them, and the result that after the last. The caller discards the bytes before it. */
 static size_t settle(weir_producer *p, size_t at, size_t n, weir_status status) {
 	sender_of(p)->settled += n;
+	sender_of(p)->stalled = 0;
 	for (; n > 0; n--) {
 		void *tag = p->tags == NULL ? NULL : p->tags[p->first];
 		p->first = (p->first + 1) % p->window;
@@ -1092,7 +1104,7 @@ static void give_up(weir_producer *p, size_t n) {
 	sender *s = sender_of(p);
 	weir_error *e = &p->client.error;
 	if (s->id.name_len > 0) { /* later records would make these count as stored */
-		s->stopped = 1;
+		s->stopped = s->stopped != 0 ? s->stopped : ESTALE;
 		n = p->inflight;
 	}
 	e->status = e->status == WEIR_TRANSIENT ? WEIR_TRANSIENT : WEIR_UNKNOWN;
@@ -1148,37 +1160,35 @@ static void hang_up(weir_producer *p, ending why) {
 	} else if (written > 0 && why == FAILURE) {
 		if (p->client.error.status != WEIR_TRANSIENT && s->unanswered < s->settled + written)
 			s->unanswered = s->settled + written;
-		if (s->failing_since == 0)
-			s->failing_since = now_ms();
-		else if (!s->persistent && now_ms() - s->failing_since >= p->client.timeout_ms)
-			lost = written;
 	}
 	disconnect(p);
 	s->old = why == FALLBACK;
 	if (why != FAILURE || lost > 0)
 		p->backoff_ms = 0;
 	back_off(p);
-	if (lost > 0)
+	if (lost > 0) {
+		announce_failure(p);
 		give_up(p, lost);
+	}
 }
 
-/* reconnect tries to connect once. Without block, it does so only if the pause is over. */
-static void reconnect(weir_producer *p, int block) {
+/* reconnect waits for the end of the pause, and tries to connect once. It waits no later than limit. It returns 0 if
+ * connecting failed in a way that a restart does not explain. */
+static int reconnect(weir_producer *p, int64_t limit) {
 	sender *s = sender_of(p);
 	weir_client *c = &p->client;
-	int64_t pause = s->retry_at - now_ms();
-	if (pause > 0 && !block)
-		return;
+	int64_t pause = (s->retry_at < limit ? s->retry_at : limit) - now_ms();
 	if (pause > 0)
 		sleep_ms(pause);
+	if (s->retry_at > limit)
+		return 1;
 	if (open_connection(c, c->timeout_ms) == WEIR_OK) {
 		s->down_since = 0;
 		s->told_down = 0;
-		return;
+		return 1;
 	}
 	int restarting = worth_retrying(c);
 	s->old = 0;
-	s->failing_since = 0;
 	if (s->down_since == 0)
 		s->down_since = now_ms();
 	if (!s->told_down && now_ms() - s->down_since >= WARN_MS) {
@@ -1188,8 +1198,7 @@ static void reconnect(weir_producer *p, int block) {
 	s->retry_at = now_ms() + RETRY_MS;
 	if (!restarting)
 		back_off(p);
-	if (!s->persistent && (!restarting || now_ms() - s->down_since >= c->timeout_ms))
-		give_up(p, p->inflight);
+	return restarting;
 }
 
 /* begin_frame chooses the records of the next frame, and encodes what surrounds them. */
@@ -1271,7 +1280,7 @@ static weir_status check_progress(weir_producer *p, const uint8_t *body, size_t 
 	if (status < 0 || number != s->settled + count)
 		return fail(&p->client, WEIR_UNKNOWN, 0, "the reply does not match the records' numbers");
 	if (status == FENCED) {
-		s->stopped = 1;
+		s->stopped = ESTALE;
 		return fail(&p->client, WEIR_UNKNOWN, ESTALE, "another producer has resumed under this name");
 	}
 	s->understood = 1;
@@ -1288,6 +1297,8 @@ static void land(weir_producer *p, size_t *settled, size_t count, weir_status st
 		s->part = s->part_written = 0;
 	else
 		s->sent -= count;
+	if (status != WEIR_OK)
+		announce_failure(p);
 	*settled = settle(p, *settled, count, status);
 }
 
@@ -1310,11 +1321,14 @@ static int handle_reply(weir_producer *p, const weir_header *h, const uint8_t *b
 	if (status == WEIR_REFUSED) {
 		int too_large = numbered && reason == WEIR_REASON_PAYLOAD_TOO_LARGE;
 		s->batch_records = too_large && count > 1 ? count / 2 : BATCH_RECORDS;
-		if (!too_large || (count == 1 && named))
+		if (!too_large || (count == 1 && named)) {
+			s->stopped = named ? ECANCELED : 0; /* a later record would move the name past this one */
 			land(p, settled, count, status);
-		else if (count == 1)
+		} else if (count == 1) {
 			s->oversized = s->settled + 1;
-		fail(c, WEIR_UNKNOWN, 0, "the daemon closed the connection after a refusal");
+		}
+		fail(c, WEIR_UNKNOWN, s->stopped, "%s",
+			s->stopped ? STOPPED_AT_REFUSAL : "the daemon closed the connection after a refusal");
 		*why = REFUSAL;
 		return 0;
 	}
@@ -1325,7 +1339,6 @@ static int handle_reply(weir_producer *p, const weir_header *h, const uint8_t *b
 	if (status != WEIR_OK && (status != WEIR_TRANSIENT || numbered || named))
 		return 0;
 	p->backoff_ms = 0;
-	s->failing_since = 0;
 	land(p, settled, count, status);
 	return 1;
 }
@@ -1383,7 +1396,7 @@ static void await_reply(weir_producer *p, int64_t deadline) {
 	struct pollfd f = {.fd = p->client.fd, .events = sender_of(p)->sent < p->inflight ? POLLIN | POLLOUT : POLLIN};
 	int more = buffered(&p->client);
 	int n = left > 0 ? poll(&f, 1, more ? 0 : (int)left) : 0;
-	if (left <= 0 || (n < 0 && errno != EINTR)) {
+	if (left <= 0 || (n == 0 && !more) || (n < 0 && errno != EINTR)) {
 		int sys = n < 0 ? errno : ETIMEDOUT;
 		fail(&p->client, WEIR_UNKNOWN, sys, "%s: %s", n < 0 ? "poll" : "timeout", strerror(sys));
 		hang_up(p, FAILURE);
@@ -1393,25 +1406,32 @@ static void await_reply(weir_producer *p, int64_t deadline) {
 }
 
 /* advance connects, writes and reads until all records are written and at most inflight of them
- * have no outcome. Call check_process first. */
-static void advance(weir_producer *p, size_t inflight) {
+ * have no outcome. It returns 0 if its patience ends first. Call check_process first. */
+static int advance(weir_producer *p, size_t inflight, patience how_long) {
 	sender *s = sender_of(p);
-	int64_t deadline = 0;
+	int64_t deadline = 0, limit = 0;
 	while (s->sent < p->inflight || p->inflight > inflight) {
 		size_t before = p->inflight;
+		if (limit == 0)
+			limit = how_long == FOREVER ? INT64_MAX : now_ms() + p->client.timeout_ms;
+		else if (now_ms() >= limit)
+			return 0;
 		if (p->client.fd < 0) {
-			reconnect(p, 1);
+			if (!reconnect(p, limit) && how_long == UNTIL_TROUBLE)
+				return 0;
 			deadline = 0;
 		} else {
 			transmit(p);
 			if (s->sent == p->inflight && p->inflight <= inflight)
-				return;
+				return 1;
 			deadline = deadline == 0 ? now_ms() + p->client.timeout_ms : deadline;
 			await_reply(p, deadline);
 		}
-		deadline = p->inflight < before ? 0 : deadline;
+		if (p->inflight < before)
+			deadline = limit = 0;
 		check_process(p); /* a callback may fork */
 	}
+	return 1;
 }
 
 /* connection_status is the result of a call that had records to work on. */
@@ -1427,7 +1447,7 @@ weir_status weir_producer_poll(weir_producer *p) {
 		if ((before = p->inflight) == 0)
 			break;
 		if (p->client.fd < 0)
-			reconnect(p, 0);
+			(void)reconnect(p, now_ms());
 		if (p->client.fd >= 0) {
 			transmit(p);
 			receive(p);
@@ -1473,7 +1493,6 @@ static weir_status take_name(weir_producer *p, const char *name, uint64_t at_lea
 		return status;
 	s->settled = out->last > at_least ? out->last : at_least;
 	s->id = id;
-	s->persistent = 1;
 	return WEIR_OK;
 }
 
@@ -1507,9 +1526,8 @@ static void enqueue(weir_producer *p, weir_slice record, weir_slice position, vo
 }
 
 /* send_some writes as many records as fit, and returns their number. If the producer has stopped,
- * or gave up connecting during this call, it reports them all as unknown. */
-static size_t send_some(
-	weir_producer *p, const weir_slice *records, weir_slice position, void *const *tags, size_t n, uint64_t settled) {
+ * it reports them all as unknown. Records that it cannot write stay in the buffer for a later call. */
+static size_t send_some(weir_producer *p, const weir_slice *records, weir_slice position, void *const *tags, size_t n) {
 	sender *s = sender_of(p);
 	size_t i = 0;
 	if (p->client.tls != NULL) { /* unlike a Unix socket, TCP takes a write after the peer has closed */
@@ -1517,20 +1535,24 @@ static size_t send_some(
 		check_process(p);
 	}
 	while (!has_room(p, records[0].len + position.len))
-		advance(p, p->inflight / 2);
-	if (s->stopped || (p->inflight == 0 && s->down_since != 0 && s->settled != settled)) {
+		(void)advance(p, p->inflight / 2, FOREVER);
+	if (s->stopped) {
+		announce_failure(p);
 		for (; i < n; i++)
 			report(p, tags == NULL ? NULL : tags[i], WEIR_UNKNOWN);
 		return n;
 	}
 	if (p->inflight == 0) {
-		s->failing_since = s->down_since = 0;
+		s->down_since = 0;
 		if (p->client.fd >= 0 && !is_idle(&p->client))
 			hang_up(p, FAILURE);
 	}
 	for (; i < n && has_room(p, records[i].len + position.len); i++)
 		enqueue(p, records[i], position, tags == NULL ? NULL : tags[i]);
-	advance(p, p->window);
+	if (s->stalled)
+		(void)weir_producer_poll(p);
+	else if (!advance(p, p->window, UNTIL_TROUBLE))
+		s->stalled = 1;
 	return i;
 }
 
@@ -1546,11 +1568,12 @@ static weir_status send_records(
 				records[i].len, p->out_cap);
 	}
 	check_process(p);
+	if (sender_of(p)->stopped == ECANCELED)
+		return fail(&p->client, WEIR_INVALID, ECANCELED, "%s", STOPPED_AT_REFUSAL);
 	if (sender_of(p)->stopped)
 		return fail(&p->client, WEIR_INVALID, ESTALE, "the named producer has stopped: it was fenced or closed");
-	uint64_t settled = sender_of(p)->settled;
 	for (size_t i = 0; i < n;)
-		i += send_some(p, records + i, position, tags == NULL ? NULL : tags + i, n - i, settled);
+		i += send_some(p, records + i, position, tags == NULL ? NULL : tags + i, n - i);
 	return n == 0 ? WEIR_OK : connection_status(p);
 }
 
@@ -1572,23 +1595,45 @@ weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len
 	return weir_producer_send_all(p, &(weir_slice){payload, len}, &tag, 1);
 }
 
-weir_status weir_producer_flush(weir_producer *p) {
-	weir_status status = WEIR_OK;
-	if (p->inflight > 0) {
-		check_process(p);
-		advance(p, 0);
-		status = connection_status(p);
-	}
+/* await_outcomes waits until every record has an outcome, or the timeout has passed without one. In that case, the
+ * client's error says why. The result describes the connection. */
+static weir_status await_outcomes(weir_producer *p) {
+	if (p->inflight == 0)
+		return WEIR_OK;
+	check_process(p);
+	if (!advance(p, 0, UNTIL_TIMEOUT) && p->client.error.status == WEIR_OK)
+		fail(&p->client, WEIR_UNKNOWN, ETIMEDOUT, "timeout: %s", strerror(ETIMEDOUT));
+	return connection_status(p);
+}
+
+/* take_unflushed is take_failures for those since the last flush. */
+static weir_status take_unflushed(weir_producer *p) {
 	untold -= (long)sender_of(p)->unflushed.count;
-	return p->outcome != NULL ? status : take_failures(&p->client, &sender_of(p)->unflushed);
+	return take_failures(&p->client, &sender_of(p)->unflushed);
+}
+
+weir_status weir_producer_flush(weir_producer *p) {
+	weir_status status = await_outcomes(p), failed = take_unflushed(p);
+	if (failed != WEIR_OK)
+		return failed;
+	if (p->inflight > 0) {
+		weir_error cause = p->client.error;
+		return fail(&p->client, WEIR_UNKNOWN, ETIMEDOUT, "%zu records have no outcome yet: %s", p->inflight, cause.text);
+	}
+	return p->outcome != NULL ? status : WEIR_OK;
 }
 
 weir_status weir_producer_close(weir_producer *p) {
 	sender *s = sender_of(p);
-	s->persistent = 0;
-	weir_status status = weir_producer_flush(p);
+	weir_status status = await_outcomes(p);
+	size_t left = p->inflight;
 	disconnect(p);
 	s->old = 0;
-	s->persistent = s->id.name_len > 0;
+	if (left > 0) {
+		announce_failure(p);
+		give_up(p, left);
+		status = take_failures(&p->client, &(failures){left, p->client.error});
+	}
+	(void)take_unflushed(p);
 	return p->outcome != NULL ? status : take_failures(&p->client, &s->failed);
 }

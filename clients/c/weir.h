@@ -128,8 +128,8 @@ typedef void (*weir_outcome_fn)(void *context, void *tag, weir_status status, co
 
 /* A producer keeps up to window records in flight. It numbers them and resends those without a
  * reply, and weir stores each once. It reconnects with a backoff that doubles up to max_backoff_ms.
- * A record's outcome is unknown only after timeout_ms, or if the daemon is too old for numbered
- * records. The fields other than client and inflight are private. */
+ * A record's outcome is unknown only if the producer is closed or has stopped, or if the daemon is too old
+ * for numbered records. The fields other than client and inflight are private. */
 typedef struct {
 	weir_client client;
 	weir_durability durability;
@@ -147,7 +147,7 @@ typedef struct {
 
 typedef struct {
 	const char *path;   /* as for weir_init */
-	int timeout_ms;     /* bounds connecting, waiting for a reply, and resending; 0: 30 seconds */
+	int timeout_ms;     /* bounds connecting, waiting for a reply, flush and close; 0: 30 seconds */
 	int max_backoff_ms; /* 0: 5 seconds */
 	weir_durability durability;
 	weir_outcome_fn outcome; /* NULL: flush and close fail if a record was not acked */
@@ -166,9 +166,9 @@ weir_status weir_producer_init(weir_producer *p, const weir_producer_options *o)
  * has under that name, or at_least if that is higher. The next record gets the following number, so
  * call it before the first send. name has 1 to 255 bytes.
  *
- * A named producer ignores timeout_ms for resending until it is closed. An earlier producer of that
- * name is fenced: its records are WEIR_UNKNOWN and its sends WEIR_INVALID, both with sys_errno
- * ESTALE. In a forked child, the producer has no name. */
+ * A named producer stops at a refused record: its later records are WEIR_UNKNOWN and its sends
+ * WEIR_INVALID, both with sys_errno ECANCELED. An earlier producer of that name is fenced, which
+ * is the same with ESTALE. In a forked child, the producer has no name. */
 weir_status weir_producer_resume(weir_producer *p, const char *name, uint64_t at_least, uint64_t *last);
 
 /* How far a named producer has come. */
@@ -191,7 +191,8 @@ weir_status weir_producer_send_at(
 	weir_producer *p, const void *payload, size_t len, const void *position, size_t position_len, void *tag);
 
 /* weir_producer_send writes a record to the daemon without waiting for its reply. It blocks while
- * the window or the buffer is full. If it returns WEIR_INVALID, the record gets no outcome.
+ * the window or the buffer is full. A record that it cannot write within timeout_ms stays in the buffer,
+ * and later calls send it. If it returns WEIR_INVALID, the record gets no outcome.
  * Otherwise the callback receives the outcome, during this call or a later one. */
 weir_status weir_producer_send(weir_producer *p, const void *payload, size_t len, void *tag);
 
@@ -204,10 +205,13 @@ weir_status weir_producer_send_all(weir_producer *p, const weir_slice *records, 
 weir_status weir_producer_poll(weir_producer *p);
 
 /* weir_producer_flush waits until every record has an outcome. With a callback, the result describes
- * the connection. Without one, it is that of the first record that has failed since the last flush. */
+ * the connection. Without one, it is that of the first record that has failed since the last flush.
+ * Once timeout_ms has passed without an outcome, it returns WEIR_UNKNOWN with sys_errno ETIMEDOUT. The
+ * producer keeps the pending records, and inflight is their number. */
 weir_status weir_producer_flush(weir_producer *p);
 
-/* weir_producer_close flushes and closes. Without a callback, it fails if any record was not acked.
+/* weir_producer_close flushes and closes. It gives up the records that the flush leaves pending, and then
+ * fails. Without a callback, it fails if any record was not acked.
  * Always call it: at exit, the library only reports on stderr how many records were not acked. */
 weir_status weir_producer_close(weir_producer *p);
 

@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -32,10 +34,12 @@ type ProducerOptions struct {
 	// Queue is the number of batches, queued or in flight, at which Send blocks; default 16, at
 	// least InFlight.
 	Queue int
-	// Timeout bounds connecting, writing a batch, and waiting for its reply; default 30 s.
+	// Timeout bounds connecting, writing a batch, and waiting for its reply; default 30 s. A Flush or Close
+	// whose context has no deadline fails once it has waited that long without an outcome.
 	Timeout time.Duration
-	// Resend is how long records are sent again to a daemon that is up but does not ack them; default
-	// Timeout. If it is negative, they are sent until Close.
+	// Resend, if positive, makes a producer without a name give up the records that a running daemon has not acked for
+	// that long. By default, they are sent until Close. If it is negative, that also holds for a daemon that lacks
+	// numbered records, which may then store them twice.
 	Resend time.Duration
 	// MinBackoff and MaxBackoff bound the reconnect delay, which doubles after each failure;
 	// defaults 50 ms and 5 s. Jitter shortens each delay by up to half.
@@ -43,9 +47,11 @@ type ProducerOptions struct {
 	MaxBackoff time.Duration
 	// Jitter returns a number in [0, 1); default math/rand/v2.
 	Jitter func() float64
-	// StopAtRefusal closes the producer when the daemon refuses a record, so that no later one is stored
-	// and a name never passes it. The later records are Unknown, with ErrClosed.
+	// StopAtRefusal closes the producer when the daemon refuses a record, so that no later one is stored.
+	// The later records are Unknown, with ErrClosed. A named producer does so by default.
 	StopAtRefusal bool
+	// KeepGoing lets a named producer continue after a refused record, which a resumed run then never sends.
+	KeepGoing bool
 	// TLS replaces the WEIR_TLS variables for a Path of the form weir+tls://HOST:PORT. It must hold the
 	// client's certificate.
 	TLS *tls.Config
@@ -59,7 +65,6 @@ func (o ProducerOptions) withDefaults() ProducerOptions {
 	setDefault(&o.InFlight, 4)
 	setDefault(&o.Queue, 16)
 	setDefault(&o.Timeout, defaultTimeout)
-	setDefault(&o.Resend, o.Timeout)
 	setDefault(&o.MinBackoff, 50*time.Millisecond)
 	setDefault(&o.MaxBackoff, 5*time.Second)
 	o.BatchRecords = min(max(o.BatchRecords, 1), frame.MaxBatchRecords)
@@ -85,8 +90,8 @@ func setDefault[T comparable](v *T, def T) {
 //
 // It numbers its records, and resends those whose ack it has not seen. The daemon stores each of
 // them once, also across a restart or a crash. Every record accepted by Send gets exactly one
-// Outcome. That is Unknown only after ProducerOptions.Resend, at Close, or if the daemon lacks
-// numbered records and its connection breaks.
+// Outcome. By default, that is Unknown only if the producer is closed or has stopped, or if the daemon lacks
+// numbered records.
 type Producer struct {
 	opts     ProducerOptions
 	token    [16]byte
@@ -100,6 +105,8 @@ type Producer struct {
 	name              string
 	positioned        bool          // it was named by ResumePosition
 	unflushed, failed failures      // of records without a callback: since the last Flush, and in all
+	said              error         // the latest of those that was reported on standard error
+	reported          uint64        // batches with an outcome
 	last              uint64        // the number of the latest record
 	current           *batch        // the batch being filled
 	queue             []*batch      // sealed batches without an outcome, in order
@@ -136,7 +143,7 @@ func newProducer(opts ProducerOptions, warns bool) *Producer {
 	return p
 }
 
-// persistent reports whether records are resent without a time limit.
+// persistent reports whether records are resent whatever the daemon supports, and without a time limit.
 func (p *Producer) persistent() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -317,7 +324,8 @@ func (p *Producer) signal() {
 }
 
 // Flush sends the current batch without lingering, and waits until every record has an outcome or
-// ctx is done. That includes records sent while it waits.
+// ctx is done. That includes records sent while it waits. If ctx has no deadline, Flush waits at most
+// ProducerOptions.Timeout without an outcome. The producer keeps the records that are still pending.
 //
 // It fails if a record without a callback was not acked, and no earlier Flush has said so.
 func (p *Producer) Flush(ctx context.Context) error {
@@ -339,18 +347,46 @@ func (p *Producer) awaitOutcomes(ctx context.Context) error {
 	if p.idle == nil {
 		p.idle = make(chan struct{})
 	}
-	idle := p.idle
+	idle, reported := p.idle, p.reported
 	p.mu.Unlock()
-	select {
-	case <-idle:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("weir: flush: %w", withCause(ctx.Err(), p.troubled()))
+	var checks <-chan time.Time
+	if _, bounded := ctx.Deadline(); !bounded && p.opts.Timeout > 0 {
+		checks = time.Tick(p.opts.Timeout)
+	}
+	for {
+		select {
+		case <-idle:
+			return nil
+		case <-ctx.Done():
+			return p.errPending(ctx.Err())
+		case <-checks:
+		}
+		before := reported
+		p.mu.Lock()
+		reported = p.reported
+		p.mu.Unlock()
+		if reported == before {
+			return p.errPending(context.DeadlineExceeded)
+		}
 	}
 }
 
-// Close stops accepting records, flushes, and closes the connection. If ctx is done first, the
-// remaining records are reported as Unknown and Close returns the context's error. All callbacks
+// errPending returns the error of a flush that cause has ended.
+func (p *Producer) errPending(cause error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	count := len(p.pushes)
+	if p.current != nil {
+		count += p.current.len()
+	}
+	for _, b := range p.queue {
+		count += b.len()
+	}
+	return fmt.Errorf("weir: flush: %d records have no outcome yet: %w", count, withCause(cause, p.trouble))
+}
+
+// Close stops accepting records, flushes, and closes the connection. If that flush ends early, the
+// remaining records are reported as Unknown and Close returns its error. All callbacks
 // have run when it returns. It may be called more than once.
 //
 // The first call also fails if any record without a callback was not acked.
@@ -376,9 +412,14 @@ func (p *Producer) countFailure(o Outcome) {
 		return
 	}
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.unflushed.add(o.Err)
 	p.failed.add(o.Err)
+	isNew := o.Err != p.said // records that fail together share their error
+	p.said = o.Err
+	p.mu.Unlock()
+	if isNew {
+		fmt.Fprintln(os.Stderr, "weir: a record without a callback has failed:", strings.TrimPrefix(o.Err.Error(), "weir: "))
+	}
 }
 
 // stop shuts the producer down for a reason.
@@ -439,6 +480,7 @@ func (p *Producer) report(b *batch, outcome func(i int) Outcome) {
 	}
 	p.mu.Lock()
 	b.release()
+	p.reported++
 	*b.parts--
 	last := *b.parts == 0
 	if last {

@@ -20,7 +20,8 @@ const askPause = 20 * time.Millisecond
 // after its own crash continues behind the Position that this returns.
 //
 // An earlier producer with this name gets ErrFenced. A named producer ignores ProducerOptions.Resend,
-// because a record that it gave up would count as stored. If the daemon lacks names, the error is a
+// because a record that it gave up would count as stored. For the same reason, it stops at a refused record,
+// unless ProducerOptions.KeepGoing is set. If the daemon lacks names, the error is a
 // refusal that matches errors.ErrUnsupported.
 func (p *Producer) ResumePosition(ctx context.Context, name string) (Standing, error) {
 	return p.resume(ctx, frame.Numbering{Name: name, Claim: true, Positioned: true}, 0)

@@ -96,7 +96,8 @@ func (r *sender) recover(err error) (pause bool) {
 	for _, b := range inFlight {
 		b.resent = b.resent || !nacked
 	}
-	if p.persistent() || mode == numbered && (r.failures == 0 || time.Since(r.trying) < p.opts.Resend) {
+	expired := p.opts.Resend > 0 && r.failures > 0 && time.Since(r.trying) >= p.opts.Resend
+	if p.persistent() || mode == numbered && !expired {
 		return true
 	}
 	for _, b := range inFlight {
@@ -115,9 +116,10 @@ func (p *Producer) refuse(b *batch, nack *NackError) {
 	if nack.Reason != frame.PayloadTooLarge || b.len() == 1 {
 		p.mu.Lock()
 		p.batchLimit = p.opts.BatchRecords // the record was at fault, not the size of the batch
+		stops := p.opts.StopAtRefusal || p.name != "" && !p.opts.KeepGoing
 		p.mu.Unlock()
-		if p.opts.StopAtRefusal {
-			p.stop(withCause(ErrClosed, nack))
+		if stops {
+			p.stop(fmt.Errorf("%w: the producer has stopped at a refused record (%v)", ErrClosed, nack))
 		}
 		p.settle(b, func(int) Outcome { return Outcome{Refused, nack} })
 		return

@@ -27,6 +27,11 @@ static weir_status push_in_child(weir_client *c, const char *text) {
 	return waitpid(pid, &status, 0) == pid ? (weir_status)WEXITSTATUS(status) : WEIR_UNKNOWN;
 }
 
+static void flush_all(weir_producer *p) {
+	while (p->inflight > 0)
+		weir_producer_flush(p);
+}
+
 static weir_status last_outcome;
 
 static void keep_outcome(void *context, void *tag, weir_status s, const weir_error *error) {
@@ -64,7 +69,7 @@ static int once(weir_producer *p, const char *name, uint64_t count) {
 		if (weir_producer_send(p, text, (size_t)len, NULL) == WEIR_INVALID)
 			return 1;
 	}
-	weir_producer_flush(p);
+	flush_all(p);
 	return last_outcome != WEIR_OK;
 }
 
@@ -116,6 +121,9 @@ int main(int argc, char **argv) {
 			weir_producer_init(&p, &simple);
 		} else if (strcmp(command, "add") == 0) {
 			weir_producer_send(&p, argument, strlen(argument), NULL);
+		} else if (strcmp(command, "nudge") == 0) {
+			while (p.inflight > 0)
+				weir_producer_poll(&p);
 		} else if (strcmp(command, "check") == 0) {
 			answer = verdict(&p, weir_producer_flush(&p));
 		} else if (strcmp(command, "close") == 0) {
@@ -133,14 +141,15 @@ int main(int argc, char **argv) {
 		} else if (strcmp(command, "send") == 0) {
 			char *tag = strdup(argument);
 			if (weir_producer_send(&p, argument, strlen(argument), tag) == WEIR_INVALID) {
-				answer = p.client.error.sys_errno == ESTALE ? "fenced" : "invalid";
+				int sys = p.client.error.sys_errno;
+				answer = sys == ESTALE ? "fenced" : sys == ECANCELED ? "stopped" : "invalid";
 				free(tag);
 			}
 		} else if (strcmp(command, "fork-send") == 0) {
 			answer = state(send_in_child(&p, argument));
 		} else if (strcmp(command, "flush") == 0) {
 			weir_producer_poll(&p);
-			weir_producer_flush(&p);
+			flush_all(&p);
 			(void)fputc(0, outcomes);
 			(void)fflush(outcomes);
 			(void)fseek(outcomes, 0, SEEK_SET);

@@ -385,8 +385,9 @@ static void test_producer_loses_its_window(void) {
 	stop(&s);
 	p.client.timeout_ms = 100;
 	weir_producer_send(&p, "payload", 7, NULL);
-	CHECK(o.n == 21 && o.statuses[20] == WEIR_UNKNOWN, "a send without a daemon: %d outcomes", o.n);
-	weir_producer_close(&p);
+	CHECK(o.n == 20 && p.inflight == 1, "a send without a daemon: %d outcomes", o.n);
+	CHECK(weir_producer_close(&p) == WEIR_UNKNOWN, "close gives the record up");
+	CHECK(o.n == 21 && o.statuses[20] == WEIR_UNKNOWN, "a close without a daemon: %d outcomes", o.n);
 }
 
 /* fork_test forks. The child counts only its own failures and ends with end_child. */

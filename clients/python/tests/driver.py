@@ -52,13 +52,11 @@ class Driver:
     def producer(self, ms):
         self.the_producer = (weir.AsyncProducer if AIO else weir.Producer)(timeout=int(ms) / 1000)
 
-    def simple(self, ms):
-        self.producer(ms)
-        self.close_seconds = int(ms) / 1000
+    simple = producer
 
     def handler(self, ms):
-        self.the_producer = (weir.AsyncProducer if AIO else weir.Producer)(min_backoff=3600, max_backoff=3600)
-        self.close_seconds = int(ms) / 1000
+        kind = weir.AsyncProducer if AIO else weir.Producer
+        self.the_producer = kind(timeout=int(ms) / 1000, min_backoff=3600, max_backoff=3600)
 
     def call(self, ms, text):
         try:
@@ -79,7 +77,7 @@ class Driver:
 
     def check(self, close=False):
         try:
-            result(self.the_producer.close(self.close_seconds) if close else self.the_producer.flush())
+            result(self.the_producer.close() if close else self.the_producer.flush())
         except weir.NotAckedError as error:
             print(error, file=sys.stderr, flush=True)
             return "failed"
@@ -87,6 +85,9 @@ class Driver:
 
     def close(self):
         return self.check(close=True)
+
+    def nudge(self):
+        return "ok"
 
     def exit_report(self):
         return "ok"
@@ -112,6 +113,8 @@ class Driver:
             result(self.the_producer.send(text.encode(), report, position=position))
         except weir.FencedError as error:
             return "maybe stored" if error.may_be_stored else "fenced"
+        except weir.ClosedError:
+            return "stopped"
         return "ok"
 
     def resume(self, name, at_least):
@@ -138,7 +141,7 @@ class Driver:
         self.flush()
 
     def flush(self):
-        result(self.the_producer.flush())
+        result(self.the_producer.flush(3600))
         outcomes, self.outcomes = self.outcomes, []
         return " ".join(outcomes)
 

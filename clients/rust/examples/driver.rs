@@ -108,7 +108,7 @@ fn once(name: &str, count: u64) {
     for n in resume(&mut producer, name, 0).unwrap() + 1..=count {
         producer.send(format!("{name} {n}").as_bytes(), ()).unwrap();
     }
-    producer.flush();
+    producer.try_flush(Duration::MAX).unwrap();
 }
 
 fn main() {
@@ -144,9 +144,9 @@ fn main() {
                     ..ProducerOptions::new(default_path())
                 }));
             }
-            "check" => answer = verdict(producer.as_mut().unwrap().try_flush(Duration::MAX)),
+            "check" => answer = verdict(producer.as_mut().unwrap().flush()),
             "close" => answer = verdict(producer.take().unwrap().close()),
-            "exit-hook" => {}
+            "exit-hook" | "nudge" => {}
             "position" => {
                 answer = match producer.as_mut().unwrap().resume_position(words[1]) {
                     Ok(at) => format!("{} @{} {} {}", at.last, at.position.escape_ascii(), at.refused, at.last_refused),
@@ -162,19 +162,20 @@ fn main() {
             }
             "send" | "add" => match producer.as_mut().unwrap().send(words[1].as_bytes(), words[1].to_owned()) {
                 Err(e @ Error::Fenced) if !e.may_be_stored() => answer = "fenced".into(),
+                Err(e @ Error::Stopped) if !e.may_be_stored() => answer = "stopped".into(),
                 result => result.unwrap(),
             },
             "fork-send" => {
                 let producer = producer.as_mut().unwrap();
                 let child = || {
                     producer.send(words[1].as_bytes(), words[1].to_owned()).unwrap();
-                    producer.flush();
+                    producer.flush().unwrap();
                     outcomes.try_recv().map_or(2, |o| STATES.iter().position(|s| o.ends_with(s)).unwrap())
                 };
                 answer = STATES[forked(child)].into();
             }
             "flush" => {
-                producer.as_mut().unwrap().flush();
+                producer.as_mut().unwrap().try_flush(Duration::MAX).unwrap();
                 answer = outcomes.try_iter().collect::<Vec<_>>().join(" ");
             }
             "logger" => logger(number(1) as usize, Duration::from_millis(number(2))),

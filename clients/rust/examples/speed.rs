@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
                 for _ in 0..10_000 {
                     producer.send(&record, ())?;
                 }
-                producer.flush();
+                producer.flush().unwrap();
             }
             _ => {
                 for _ in 0..20 {

@@ -28,7 +28,10 @@ pub enum Error {
     /// Another producer has resumed under this one's name, so this one has stopped. The record was not
     /// accepted, and is the other producer's to send. Records that were pending get [`Error::Unknown`].
     Fenced,
-    /// Records of a producer without a callback were not acked.
+    /// A named producer has stopped, because an earlier record was refused. This one was not accepted. Records that
+    /// were pending get [`Error::Unknown`].
+    Stopped,
+    /// Records of a producer without a callback were not acked, or a flush has left records pending.
     NotAcked {
         /// Their number.
         count: u64,
@@ -66,7 +69,7 @@ impl Error {
 
     /// Returns false if the record is certainly not stored, and never will be unless it is pushed again.
     pub fn may_be_stored(&self) -> bool {
-        !matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::NotSent(_) | Error::Fenced)
+        !matches!(self, Error::Invalid(_) | Error::Refused { .. } | Error::NotSent(_) | Error::Fenced | Error::Stopped)
     }
 
     /// Returns the message without the crate's prefix.
@@ -102,6 +105,7 @@ impl Error {
             }
             Error::Transient => Error::Transient,
             Error::Fenced => Error::Fenced,
+            Error::Stopped => Error::Stopped,
             Error::NotSent(why) => Error::NotSent(why.clone()),
             Error::NotAcked { count, first } => Error::NotAcked { count: *count, first: Box::new(first.duplicate()) },
             Error::Unknown { why, .. } => Error::protocol(why.clone()),
@@ -126,6 +130,7 @@ impl fmt::Display for Error {
             Error::Refused { reason, .. } => write!(f, "weir: refused: {} (0x{reason:02x})", reason_name(*reason)),
             Error::Transient => write!(f, "weir: the daemon is temporarily unable to store the record"),
             Error::Fenced => write!(f, "weir: another producer has resumed under this name"),
+            Error::Stopped => write!(f, "weir: the producer has stopped at a refused record"),
             Error::NotAcked { count, first } => {
                 write!(f, "weir: {count} records were not acked; the first: {}", first.text())
             }

@@ -42,8 +42,8 @@ pub struct ProducerOptions {
     pub durability: Durability,
     /// The maximum number of records without an outcome.
     pub window: usize,
-    /// How long the oldest record waits for a connection, and then from its write for the reply,
-    /// and how long it is resent to a daemon that is up.
+    /// How long the oldest record waits for its reply before it is resent, and how long a flush or close waits
+    /// without an outcome.
     pub timeout: Duration,
     /// The maximum reconnect delay. The delay doubles from 50 ms, with jitter.
     pub max_backoff: Duration,
@@ -75,7 +75,8 @@ pub struct Outcome<T> {
 /// [`Outcome`], in send order. It reconnects with exponential backoff.
 ///
 /// The producer numbers its records and resends those without a reply, and weir stores each once. A
-/// record's outcome is unknown only after the timeout, or if the daemon is too old for numbered records.
+/// record's outcome is unknown only if the producer is closed or has stopped, or if the daemon is too old for
+/// numbered records.
 ///
 /// It flushes when it is dropped or the process exits, and then reports on standard error what was not acked,
 /// unless the program has been told.
@@ -131,7 +132,7 @@ impl<T: Send + 'static> Producer<T> {
         self
     }
 
-    /// Creates the producer behind a `SharedProducer`. Each call has its own timeout, so it gives up no record.
+    /// Creates the producer behind a `SharedProducer`.
     pub(crate) fn for_pushes(
         options: ProducerOptions,
         tls: dial::Tls,
@@ -139,7 +140,6 @@ impl<T: Send + 'static> Producer<T> {
     ) -> Self {
         let mut producer = Self::new(options, report);
         producer.tls = tls;
-        producer.shared.lock().window.persistent = true;
         producer
     }
 
@@ -189,7 +189,8 @@ impl<T: Send + 'static> Producer<T> {
     /// `at_least` if that is higher. The next `send` gets the following number, so call this before the
     /// first. `name` has 1 to 255 bytes. An earlier producer of that name gets [`Error::Fenced`].
     ///
-    /// A named producer resends without a time limit until it is dropped. A forked child's has no name.
+    /// A named producer stops at a refused record: later sends get [`Error::Stopped`].
+    /// A forked child's has no name.
     pub fn resume(&mut self, name: &str, at_least: u64) -> Result<u64, Error> {
         self.claim(name, at_least, false).map(|at| at.last)
     }
@@ -207,7 +208,7 @@ impl<T: Send + 'static> Producer<T> {
         }
         self.check_process();
         let mut state = self.shared.lock();
-        if self.thread.is_some() || state.window.persistent {
+        if self.thread.is_some() || state.window.named() {
             return Err(Error::Invalid("the producer is in use; call resume once, before send".into()));
         }
         let mut named = state.window.writer.clone();
@@ -216,7 +217,7 @@ impl<T: Send + 'static> Producer<T> {
         let mut at = self.ask(&mut named)?;
         at.last = at.last.max(at_least);
         named.settled = at.last;
-        (state.window.writer, state.window.persistent) = (named, true);
+        state.window.writer = named;
         Ok(at)
     }
 
@@ -239,7 +240,7 @@ impl<T: Send + 'static> Producer<T> {
     /// Queues a record of 1 byte to 16 MiB, blocking while the window is full or holds 8 MiB. The
     /// record is written within a few milliseconds, without further calls.
     ///
-    /// After [`Error::Invalid`] or [`Error::Fenced`], the only errors, the record gets no outcome.
+    /// After an error, which is [`Error::Invalid`], [`Error::Fenced`] or [`Error::Stopped`], the record gets no outcome.
     pub fn send(&mut self, payload: &[u8], tag: T) -> Result<(), Error> {
         self.send_at(payload, &[], tag)
     }
@@ -256,16 +257,7 @@ impl<T: Send + 'static> Producer<T> {
             return Err(Error::Invalid("a position needs a name; call resume_position first".into()));
         }
         if self.thread.is_none() {
-            match self.start_thread() {
-                Ok(()) => {}
-                Err(e) if self.shared.lock().window.persistent => {
-                    return Err(Error::Invalid(format!("start a thread: {e}")));
-                }
-                Err(e) => {
-                    self.shared.run_callback(Outcome { tag, result: Err(Error::io("start a thread", e)) });
-                    return Ok(());
-                }
-            }
+            self.start_thread().map_err(|e| Error::Invalid(format!("start a thread: {e}")))?;
         }
         let (shared, window) = (&self.shared, self.shared.options.window.max(1));
         let too_large = |s: &State<T>| s.unreported > 0 && s.window.bytes() + OVERHEAD + payload.len() > WINDOW_BYTES;
@@ -273,8 +265,8 @@ impl<T: Send + 'static> Producer<T> {
         if state.unreported >= window || too_large(&state) {
             state = shared.write_and_wait(state, |s| s.unreported > window / 2 || too_large(s));
         }
-        if state.window.fenced {
-            return Err(Error::Fenced);
+        if let Some(reason) = &state.window.stopped {
+            return Err(reason.duplicate());
         }
         state.window.add(payload, position, tag);
         state.unreported += 1;
@@ -307,15 +299,22 @@ impl<T: Send + 'static> Producer<T> {
         state.window.outcomes.drain(..).for_each(|outcome| self.shared.run_callback(outcome));
     }
 
-    /// Writes the queued records and waits until every record has an outcome. Without a callback, use
-    /// [`Producer::try_flush`].
-    pub fn flush(&mut self) {
+    /// Writes the queued records and waits until every record has an outcome.
+    ///
+    /// It fails with [`Error::NotAcked`] once the timeout has passed without an outcome. The producer keeps the
+    /// records that are still pending. It also fails if there is no callback and a record has failed since the last
+    /// flush.
+    pub fn flush(&mut self) -> Result<(), Error> {
         self.check_process();
-        drop(self.shared.write_and_wait(self.shared.lock(), |s| s.unreported > 0));
+        let mut state = self.shared.await_outcomes_unless_stalled();
+        state.unflushed.take()?;
+        match state.unreported as u64 {
+            0 => Ok(()),
+            count => Err(Error::NotAcked { count, first: Box::new(self.shared.held_up(&state, "no outcome yet")) }),
+        }
     }
 
-    /// Like [`Producer::flush`], but fails after `timeout`, or with [`Error::NotAcked`] if there is no callback
-    /// and a record has failed since the last call.
+    /// Like [`Producer::flush`], but waits for `timeout` in all.
     pub fn try_flush(&mut self, timeout: Duration) -> Result<(), Error> {
         self.check_process();
         let mut state = self.shared.await_outcomes(self.shared.lock(), timeout);
@@ -335,11 +334,13 @@ impl<T: Send + 'static> Producer<T> {
         state.failed.take()
     }
 
-    /// Flushes within the timeouts.
+    /// Flushes, and then makes the thread give up the records that are left.
     fn finish(&mut self) {
         self.check_process();
-        self.shared.lock().window.persistent = false;
-        self.flush();
+        let Some(thread) = self.thread.take() else { return };
+        self.shared.await_outcomes_unless_stalled().closed = true;
+        self.shared.work.notify_one();
+        let _ = thread.join(); // it catches the panics of callbacks
     }
 }
 
@@ -365,16 +366,11 @@ impl<T: Send> AtExit for Shared<T> {
 }
 
 impl<T: Send + 'static> Drop for Producer<T> {
-    /// Flushes within the timeouts, then closes.
+    /// Flushes, then closes. The records that the flush leaves pending get [`Error::Unknown`].
     fn drop(&mut self) {
         self.finish();
         if let Err(e) = self.shared.lock().unflushed.take() {
             complain(&e.text());
-        }
-        self.shared.lock().closed = true;
-        self.shared.work.notify_one();
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join(); // it has nothing left to report
         }
     }
 }
@@ -398,7 +394,7 @@ impl<T> Shared<T> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes without lingering, and waits while `busy` holds. The thread enforces the timeouts.
+    /// Writes without lingering, and waits while `busy` holds.
     fn write_and_wait<'a>(
         &self,
         mut state: MutexGuard<'a, State<T>>,
@@ -412,6 +408,18 @@ impl<T> Shared<T> {
     fn await_outcomes<'a>(&self, mut state: MutexGuard<'a, State<T>>, timeout: Duration) -> MutexGuard<'a, State<T>> {
         state.window.write();
         self.reported.wait_timeout_while(state, timeout, |s| s.unreported > 0).unwrap_or_else(PoisonError::into_inner).0
+    }
+
+    /// Waits for all outcomes, or until the timeout has passed without one.
+    fn await_outcomes_unless_stalled(&self) -> MutexGuard<'_, State<T>> {
+        let mut state = self.lock();
+        loop {
+            let before = state.unreported;
+            state = self.await_outcomes(state, self.options.timeout);
+            if state.unreported == 0 || state.unreported == before {
+                return state;
+            }
+        }
     }
 
     /// Returns an error that adds to `text` what holds up the records.
@@ -454,46 +462,48 @@ impl<T> Shared<T> {
                 if std::mem::take(&mut state.window.answered) {
                     backoff = Duration::ZERO;
                 }
-                let deadline = state.window.deadline;
                 drop(state);
-                state = self.connect(backoff, deadline, tls);
+                state = self.connect(backoff, tls);
                 backoff = (backoff * 2).clamp(FIRST_BACKOFF, self.options.max_backoff.max(FIRST_BACKOFF));
             }
             let outcomes = std::mem::take(&mut state.window.outcomes);
             drop(state);
             self.report(outcomes);
         }
+        let mut state = self.lock();
+        let closed = self.held_up(&state, "the producer was closed before the ack");
+        state.window.fail(&closed);
+        let outcomes = std::mem::take(&mut state.window.outcomes);
+        drop(state);
+        self.report(outcomes);
     }
 
     /// Waits for a record without an outcome. Returns `None` once the producer is dropped.
     fn await_work(&self) -> Option<MutexGuard<'_, State<T>>> {
         let mut state = self.lock();
-        while state.window.len() == 0 && state.pushes.is_empty() {
-            if state.closed {
-                return None;
-            }
+        while state.window.len() == 0 && state.pushes.is_empty() && !state.closed {
             state.parked = true;
             state = self.work.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
-        Some(state)
+        (!state.closed).then_some(state)
     }
 
-    /// Pauses, and tries to connect. Fails the records if there is no point in another attempt.
-    fn connect(&self, backoff: Duration, deadline: Instant, tls: &dial::Tls) -> MutexGuard<'_, State<T>> {
+    /// Pauses, and tries to connect, unless the producer is dropped meanwhile.
+    fn connect(&self, backoff: Duration, tls: &dial::Tls) -> MutexGuard<'_, State<T>> {
         let jitter = (RandomState::new().build_hasher().finish() >> 11) as f64 / (1u64 << 54) as f64;
-        let left = deadline.saturating_duration_since(Instant::now());
-        thread::sleep(backoff.mul_f64(1.0 - jitter).min(left));
+        let paused = self.work.wait_timeout_while(self.lock(), backoff.mul_f64(1.0 - jitter), |s| !s.closed);
+        let state = paused.unwrap_or_else(PoisonError::into_inner).0;
+        if state.closed {
+            return state;
+        }
+        drop(state);
         let connected = dial::connect(&self.options.path, tls)
             .and_then(|s| s.set_nonblocking(true).map(|()| s).map_err(|e| Error::io("connect", e)));
         let mut state = self.lock();
         match connected {
-            // The daemon keeps closing connections before anything is written.
-            Ok(stream) if left.is_zero() && !dial::is_idle(&stream) => {
-                state.window.unreachable(&Error::protocol("the daemon closed the connection"), true);
-            }
             Ok(stream) => state.window.stream = Some(Arc::new(stream)),
             Err(e) => {
-                state.window.unreachable(&e, !dial::worth_retrying(&e, deadline));
+                state.window.unreachable(&e);
                 if !dial::retries() {
                     for (_, tag) in std::mem::take(&mut state.pushes) {
                         let result = Err(Error::NotSent(format!("the record was not sent: {}", e.text())));
@@ -502,7 +512,7 @@ impl<T> Shared<T> {
                 }
             }
         }
-        if left.is_zero() {
+        if !backoff.is_zero() {
             state.window.write(); // lingering would give the daemon time to close this one too
         }
         state
@@ -511,6 +521,12 @@ impl<T> Shared<T> {
     fn report(&self, outcomes: Vec<Outcome<T>>) {
         let count = outcomes.len();
         if count > 0 {
+            if self.report.is_none() {
+                let mut causes: Vec<_> =
+                    outcomes.iter().filter_map(|o| o.result.as_ref().err()).map(Error::text).collect();
+                causes.dedup();
+                causes.iter().for_each(|why| complain(&format!("a record without a callback has failed: {why}")));
+            }
             outcomes.into_iter().for_each(|outcome| self.run_callback(outcome));
             self.lock().unreported -= count;
             self.reported.notify_all();

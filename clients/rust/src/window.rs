@@ -49,13 +49,11 @@ pub(crate) struct Window<T> {
     head: usize,
     framed: usize,
     durability: Durability,
-    batch_records: usize,           // lowered when the daemon refuses a batch
-    oversized: u64,                 // the number of a record that may fit only a plain Push
-    failing_since: Option<Instant>, // None after an ack, and while the daemon is down
+    batch_records: usize, // lowered when the daemon refuses a batch
+    oversized: u64,       // the number of a record that may fit only a plain Push
     pub(crate) writer: Writer,
-    /// No record is given up.
-    pub(crate) persistent: bool,
-    pub(crate) fenced: bool,
+    /// Why a named producer takes no more records.
+    pub(crate) stopped: Option<Error>,
     /// Why the latest attempt failed. An ack clears it.
     pub(crate) trouble: Option<Error>,
     failed_connects: u64,
@@ -71,8 +69,8 @@ pub(crate) struct Window<T> {
     timeout: Duration,
     /// Non-blocking.
     pub(crate) stream: Option<Arc<UnixStream>>,
-    /// For the next reply, or for a connection if nothing is in flight.
-    pub(crate) deadline: Instant,
+    /// For the next reply.
+    deadline: Instant,
     /// The socket's buffer is full.
     pub(crate) blocked: bool,
     /// The next connection needs no pause.
@@ -91,10 +89,8 @@ impl<T> Window<T> {
             durability,
             batch_records: BATCH_RECORDS,
             oversized: 0,
-            failing_since: None,
             writer: Writer::new(),
-            persistent: false,
-            fenced: false,
+            stopped: None,
             trouble: None,
             failed_connects: 0,
             old: false,
@@ -138,9 +134,6 @@ impl<T> Window<T> {
     }
 
     pub(crate) fn add(&mut self, payload: &[u8], position: &[u8], tag: T) {
-        if self.records.is_empty() {
-            (self.deadline, self.failing_since) = (dial::deadline(self.timeout), None);
-        }
         if self.head > self.payloads.len() / 2 {
             self.payloads.drain(..self.head);
             self.framed -= self.head;
@@ -250,7 +243,7 @@ impl<T> Window<T> {
         }
         match if numbered { self.writer.check(reply, records) } else { reply.map(|_| true) } {
             Ok(true) => {
-                (self.answered, self.failing_since) = (true, None);
+                self.answered = true;
                 (self.trouble, self.failed_connects) = (None, 0);
                 self.land(None);
             }
@@ -264,6 +257,9 @@ impl<T> Window<T> {
                 self.batch_records = if too_large && records > 1 { records / 2 } else { BATCH_RECORDS };
                 if !too_large || records == 1 && self.named() {
                     self.land(Some(&e));
+                    if self.named() {
+                        return Err(Error::Stopped); // a later record would move the name past this one
+                    }
                 } else if records == 1 {
                     self.oversized = self.writer.settled + 1;
                 }
@@ -278,7 +274,7 @@ impl<T> Window<T> {
         Ok(())
     }
 
-    fn named(&self) -> bool {
+    pub(crate) fn named(&self) -> bool {
         !self.writer.name.is_empty()
     }
 
@@ -304,12 +300,9 @@ impl<T> Window<T> {
 
     /// Closes the connection. The records in flight are queued again, or fail with `error`.
     fn hang_up(&mut self, error: &Error) {
-        self.fenced |= matches!(error, Error::Fenced);
-        if self.fenced {
-            return self.fail(&Error::Unknown { why: error.text(), source: None });
-        }
-        if self.in_flight() {
-            self.deadline = dial::deadline(self.timeout);
+        if matches!(error, Error::Fenced | Error::Stopped) {
+            self.stopped = Some(error.duplicate());
+            return self.fail(&Error::protocol(error.text()));
         }
         // A second copy of a plain Push would be stored too.
         while self.in_flight() && !self.flights[0].numbered && !self.named() {
@@ -321,12 +314,6 @@ impl<T> Window<T> {
             if !matches!(error, Error::Transient) {
                 self.writer.unanswered = self.writer.unanswered.max(self.writer.settled + written as u64);
             }
-            if self.failing_since.is_some_and(|at| at.elapsed() >= self.timeout) && !self.persistent {
-                // A named producer's later records would make these count as stored.
-                self.settle(if self.named() { self.len() } else { written }, Some(error));
-                self.answered = true;
-            }
-            self.failing_since.get_or_insert_with(Instant::now);
         }
         self.disconnect();
     }
@@ -340,19 +327,13 @@ impl<T> Window<T> {
         self.input.clear();
     }
 
-    /// Notes that connecting failed. If that is `hopeless`, all records fail unless they must not.
-    pub(crate) fn unreachable(&mut self, error: &Error, hopeless: bool) {
-        (self.old, self.failing_since) = (false, None);
+    /// Notes that connecting failed.
+    pub(crate) fn unreachable(&mut self, error: &Error) {
+        self.old = false;
         self.trouble = Some(error.duplicate());
         self.failed_connects += 1;
-        let waiting = self.persistent || !hopeless;
-        if waiting && self.failed_connects == WARN_AFTER {
+        if self.failed_connects == WARN_AFTER {
             writer::complain(&format!("records are waiting in memory: {}", error.text()));
-        }
-        if self.persistent {
-            self.deadline = dial::deadline(self.timeout);
-        } else if hopeless {
-            self.fail(error);
         }
     }
 

@@ -187,7 +187,7 @@ fn speed() {
     while began.elapsed() < TIME {
         producer.send(&payload, ()).unwrap();
     }
-    producer.flush();
+    producer.flush().unwrap();
     let many = rate(acked.load(Ordering::Relaxed), began);
     let batch = vec![&payload[..]; 1000];
     let (mut n, began) = (0, Instant::now());

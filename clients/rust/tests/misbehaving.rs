@@ -288,7 +288,7 @@ fn a_producer_reports_each_outcome_once_and_in_order() {
     for i in 0..want.len() {
         p.send(b"payload", i).unwrap();
         if i >= 3 {
-            p.flush(); // match each scripted reply to one record
+            p.try_flush(Duration::MAX).unwrap(); // match each scripted reply to one record
         }
     }
     drop(p);
@@ -303,7 +303,7 @@ fn a_lost_connection_leaves_its_window_unknown() {
     for i in 0..20 {
         p.send(b"payload", i).unwrap();
     }
-    p.flush();
+    p.flush().unwrap();
     server.stop();
     p.send(b"nobody listens", 20).unwrap();
     drop(p);
@@ -330,7 +330,7 @@ fn flush_waits_for_the_last_callback() {
     p.send(b"payload", ()).unwrap();
     assert_eq!(events.recv(), Ok("entered"));
     std::fs::remove_file(&server.path).unwrap();
-    p.flush();
+    p.flush().unwrap();
     assert_eq!(events.try_recv(), Ok("returned"));
     drop(flushed);
 }
@@ -405,7 +405,7 @@ fn a_forked_producer_leaves_the_parents_connection_alone() {
         // One exchange with each server, so that no thread is starting, and holding std's locks, at the fork.
         Client::new(&second.path).push(Durability::Durable, b"payload").unwrap();
         p.send(b"payload", "flushed").unwrap();
-        p.flush();
+        p.flush().unwrap();
         assert_eq!(outcomes.try_recv(), Ok(("flushed", "acked")));
         p.send(b"payload", "parent").unwrap();
         std::fs::rename(&second.path, &first.path).unwrap();

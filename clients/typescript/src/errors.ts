@@ -85,8 +85,8 @@ export class UnknownOutcomeError extends WeirError {}
 
 /** The reply timed out. */
 export class TimedOutError extends UnknownOutcomeError {
-  constructor() {
-    super("timed out waiting for a reply");
+  constructor(text = "timed out waiting for a reply") {
+    super(text);
   }
 }
 
@@ -134,7 +134,10 @@ export class FencedSendError extends FencedError {
 /** The client or producer is closed; the record was not sent. */
 export class ClosedError extends WeirError {}
 
-/** Records without a callback were not acked. state and cause are those of the first. */
+/**
+ * Records without a callback were not acked. state and cause are those of the first. If the cause is a
+ * TimedOutError of flush, the records are still pending, and may have callbacks.
+ */
 export class NotAckedError extends WeirError {
   override readonly state: Exclude<State, "acked">;
 

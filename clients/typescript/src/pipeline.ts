@@ -1,8 +1,7 @@
 /** Tracks a producer's queued and in-flight records, without I/O. */
 
 import { encodeFrame, HEADER_BYTES, MessageType, Reason, TRAILER_BYTES } from "./codec.js";
-import { DEFAULT_TIMEOUT_MS } from "./connection.js";
-import { FencedError, NotSentError, ProtocolError, RefusedError, TransientError, UnknownOutcomeError,
+import { ClosedError, FencedError, NotSentError, ProtocolError, RefusedError, TransientError, UnknownOutcomeError,
   UnknownReasonError, TimedOutError, textOf, type Outcome, type WeirError } from "./errors.js";
 import { DURABILITY_AT, ReplyBuffer } from "./exchange.js";
 import { Pushes, type Push } from "./pushes.js";
@@ -40,21 +39,20 @@ interface Flight {
 export class Pipeline {
   readonly writer = new Writer();
   readonly pushes = new Pushes((text) => this.explain(text));
-  /** Set once the producer has stopped for good. */
-  fenced: FencedError | undefined;
+  /** Set once a named producer has stopped for good: it is fenced, or one of its records was refused. */
+  stopped: FencedError | ClosedError | undefined;
   /** The latest failed connect, nack or timeout. An ack clears it. */
   trouble: WeirError | undefined;
   #failedConnects = 0;
   readonly #maxRecords: number;
   readonly #maxBytes: number;
-  readonly #resendMs: number;
   readonly #records = new Fifo<Entry>();
   #bytes = 0; // total size of the unsettled frames
   #batchRecords = BATCH_RECORDS; // lowered when the daemon refuses a batch
   #attempted = 0; // records up to this number were written, and may be stored
   #lastPush = 0; // the number of the latest record that came from pushes
   #oversized = 0; // the number of a record that may fit only a plain Push
-  #failingSince: number | undefined; // unset after an ack, and while the daemon is down
+  #failing = false; // the latest attempt has failed; false after an ack, and while the daemon is down
   // The state of the connection.
   #flights = new Fifo<Flight>();
   #inFlight = 0;
@@ -63,14 +61,10 @@ export class Pipeline {
   #progressed = false; // a record was acked or refused
   #ending: "refusal" | "fallback" | undefined;
 
-  /**
-   * Holds up to maxRecords frames totaling maxBytes, or a single larger frame. It resends records to
-   * a daemon that is up for resendMs.
-   */
-  constructor(maxRecords: number, maxBytes: number, resendMs = DEFAULT_TIMEOUT_MS) {
+  /** Holds up to maxRecords frames totaling maxBytes, or a single larger frame. */
+  constructor(maxRecords: number, maxBytes: number) {
     this.#maxRecords = Math.max(1, maxRecords);
     this.#maxBytes = maxBytes;
-    this.#resendMs = resendMs;
   }
 
   /** The number of records without an outcome. */
@@ -83,7 +77,7 @@ export class Pipeline {
    * frame is in flight: Node discards a Nack that it has not read when a further write fails.
    */
   get waiting(): number {
-    const probing = this.#failingSince !== undefined || this.#oversized === this.writer.settled + 1;
+    const probing = this.#failing || this.#oversized === this.writer.settled + 1;
     if (probing && this.#inFlight > 0) return 0;
     const push = this.pushes.first;
     return this.#records.length - this.#inFlight + (push !== undefined && this.#fits(push) ? 1 : 0);
@@ -113,7 +107,7 @@ export class Pipeline {
   }
 
   add(frame: Buffer, report: Report, position?: Buffer): void {
-    if (this.length === 0) this.#failingSince = undefined;
+    if (this.length === 0) this.#failing = false;
     this.#records.push({ frame, report, position });
     this.#bytes += frame.length;
   }
@@ -173,7 +167,7 @@ export class Pipeline {
         continue;
       }
       this.#progressed = true;
-      this.#failingSince = undefined;
+      this.#failing = false;
       this.trouble = undefined;
       this.#failedConnects = 0;
       this.#land(ACKED);
@@ -184,15 +178,21 @@ export class Pipeline {
   /** Handles a reply that is no ack. Returns whether it ends the connection. */
   #failed({ numbered, records }: Flight, error: WeirError): boolean {
     if (error instanceof FencedError) {
-      this.fenced = error;
+      this.stopped = error;
     } else if (numbered && this.writer.fallsBack(error)) {
       this.#ending = "fallback";
     } else if (error instanceof RefusedError) {
       this.#ending = "refusal";
       const tooLarge = numbered && error.reason === Reason.PayloadTooLarge;
       this.#batchRecords = tooLarge && records > 1 ? records >> 1 : BATCH_RECORDS;
-      if (!tooLarge || (records === 1 && this.writer.named)) this.#land({ state: error.state, error });
-      else if (records === 1) this.#oversized = this.writer.settled + 1;
+      if (!tooLarge || (records === 1 && this.writer.named)) {
+        if (this.writer.named) { // a later record would move the name past this one
+          this.stopped = new ClosedError(`the producer has stopped at a refused record: ${textOf(error)}`);
+        }
+        this.#land({ state: error.state, error });
+      } else if (records === 1) {
+        this.#oversized = this.writer.settled + 1;
+      }
     } else if (!numbered && !this.writer.named) {
       if (error instanceof TransientError || error instanceof UnknownReasonError) {
         this.#progressed ||= error instanceof UnknownReasonError;
@@ -212,40 +212,38 @@ export class Pipeline {
     if (this.#ending === undefined) {
       const last = this.writer.settled + this.#inFlight;
       this.#attempted = Math.max(this.#attempted, last);
+      this.#failing ||= this.#flights.first?.numbered === true;
       if (!(error instanceof TransientError)) this.writer.unanswered = Math.max(this.writer.unanswered, last);
     }
     const givenUp = this.#givenUp();
     const progressed = this.#progressed || this.#ending !== undefined;
     this.writer.old = this.#ending === "fallback";
-    if (this.writer.old) this.#failingSince = undefined;
+    if (this.writer.old) this.#failing = false;
     this.#flights = new Fifo();
     this.#inFlight = this.#dequeued = 0;
     this.#replies = new ReplyBuffer();
     this.#progressed = false;
     this.#ending = undefined;
     this.#settle(givenUp, { state: "unknown", error });
-    if (this.fenced !== undefined) this.pushes.reject(NotSentError, textOf(this.fenced));
+    if (this.stopped !== undefined) {
+      this.abandon(this.stopped);
+      this.pushes.reject(NotSentError, textOf(this.stopped));
+    }
     return progressed;
   }
 
   /** Returns how many of the oldest records are not to be sent again. */
   #givenUp(): number {
     const oldest = this.#flights.first;
-    if (this.fenced !== undefined) return this.length;
-    if (oldest === undefined || this.#ending === "fallback") return 0;
+    if (this.stopped instanceof FencedError) return this.length;
+    if (oldest === undefined || oldest.numbered || this.writer.named || this.#ending === "fallback") return 0;
     // A second copy of a plain Push would be stored too.
-    if (!oldest.numbered && !this.writer.named) return this.writer.numbers() ? 1 : this.#inFlight;
-    if (this.#ending === "refusal") return 0; // the daemon has not read the later frames
-    const first = this.#failingSince === undefined;
-    this.#failingSince ??= performance.now();
-    if (first || this.writer.named || performance.now() - this.#failingSince < this.#resendMs) return 0;
-    this.#progressed = true;
-    return this.#inFlight;
+    return this.writer.numbers() ? 1 : this.#inFlight;
   }
 
   /** Notes that connecting failed. */
   unreachable(error: WeirError): void {
-    this.#failingSince = undefined;
+    this.#failing = false;
     this.writer.old = false;
     this.trouble = error;
     if (process.env.WEIR_CONNECT_RETRY === "0") this.pushes.reject(NotSentError, textOf(error));

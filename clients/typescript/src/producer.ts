@@ -3,8 +3,8 @@ import type { ConnectionOptions } from "node:tls";
 import { Client, call, type CallOptions } from "./client.js";
 import { Durability, Reason } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
-import { ClosedError, ConnectError, FencedSendError, NotSentError, RefusedError, TimedOutError, TransientError,
-  UnknownOutcomeError, textOf, type WeirError } from "./errors.js";
+import { ClosedError, ConnectError, FencedError, FencedSendError, NotAckedError, NotSentError, RefusedError,
+  TimedOutError, TransientError, UnknownOutcomeError, textOf, type WeirError } from "./errors.js";
 import { bytesOf, draftFrame, type Payload, type Request } from "./exchange.js";
 import { Failures, runAtExit } from "./failures.js";
 import { Backoff, Fifo, Pipeline, type Report } from "./pipeline.js";
@@ -40,7 +40,10 @@ export interface ProducerOptions {
    * 64 MiB while the daemon is down or does not ack.
    */
   waitingBytes?: number;
-  /** The reply timeout for the oldest record in flight, in milliseconds; default 30,000. */
+  /**
+   * The reply timeout for the oldest record in flight, and the default for push, flush and close, in milliseconds;
+   * default 30,000.
+   */
   timeoutMs?: number;
   /** The reconnect delay doubles from minBackoffMs (default 50) to maxBackoffMs (5,000). */
   minBackoffMs?: number;
@@ -58,9 +61,9 @@ export interface ProducerOptions {
  * Pipelines records, reports their outcomes in order, and reconnects with exponential backoff.
  *
  * The callback of every accepted record runs exactly once. The producer numbers its records and
- * resends those without a reply, and weir stores each once. A record is unknown only at close, after
- * a daemon that is up has not acked it for timeoutMs, or if the daemon is too old for numbered
- * records. Records sent in the same event loop iteration are written together.
+ * resends those without a reply, and weir stores each once. A record is unknown only if the
+ * producer is closed or has stopped, or if the daemon is too old for numbered records. Records sent in the
+ * same event loop iteration are written together.
  *
  * A producer keeps the process alive until each record has its outcome. If the process exits before
  * that, it says so on standard error.
@@ -77,6 +80,7 @@ export class Producer {
   // Of records without a callback: since the last flush, and in all.
   readonly #unflushed = new Failures();
   readonly #failed = new Failures();
+  #said: WeirError | undefined; // the latest of those that was reported on standard error
   readonly #idle = new Set<() => void>(); // pending flush calls
   #session: Session | undefined;
   #pumping = false; // #pump is scheduled, or a connection attempt is in progress
@@ -90,7 +94,7 @@ export class Producer {
     this.#tls = options.tls;
     this.#timeoutMs = options.timeoutMs ?? DEFAULT_TIMEOUT_MS;
     this.#maxWaitingBytes = options.waitingBytes;
-    this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024, this.#timeoutMs);
+    this.#pipeline = new Pipeline(options.inFlight ?? 256, options.inFlightBytes ?? 8 * 1024 * 1024);
     this.#pipeline.pushes.gaveUp = () => this.#settled();
     this.#backoff = new Backoff(
       options.minBackoffMs ?? 50,
@@ -103,7 +107,7 @@ export class Producer {
    * Names the producer, and resolves with the number of the last record that weir has under that
    * name, or atLeast if that is higher. The next send gets the following number, so await this before
    * the first. name has 1 to 255 bytes. An earlier producer of that name gets a FencedError. A named
-   * producer resends until it is closed. Rejects as Client.push does.
+   * producer stops at a refused record: later sends reject with a ClosedError. Rejects as Client.push does.
    */
   async resume(name: string, atLeast = 0, options?: CallOptions): Promise<number> {
     return (await this.#resume(name, atLeast, false, options?.signal)).last;
@@ -163,8 +167,8 @@ export class Producer {
     const timeoutMs = options.timeoutMs ?? this.#timeoutMs;
     if (!(timeoutMs >= 0)) throw new TypeError(`weir: timeoutMs is ${timeoutMs}; it must not be negative or NaN`);
     const frame = draftFrame(bytesOf(payload), options.durability ?? Durability.Durable);
-    const fenced = this.#pipeline.fenced;
-    if (fenced !== undefined) throw new NotSentError(`the record was not sent: ${textOf(fenced)}`, { cause: fenced });
+    const cause = this.#pipeline.stopped;
+    if (cause !== undefined) throw new NotSentError(`the record was not sent: ${textOf(cause)}`, { cause });
     if (this.#closing) throw new ClosedError("the producer is closed");
     const acked = this.#pipeline.pushes.add(frame, timeoutMs, options.signal);
     const backingOff = this.#retry !== undefined && this.#retryAt > performance.now() + RECONNECT_MS;
@@ -197,7 +201,7 @@ export class Producer {
     const frame = draftFrame(bytesOf(payload), durability);
     const at = this.#pipeline.writer.positionOf(position);
     report ??= this.#countFailure;
-    if (this.#pipeline.fenced !== undefined) throw new FencedSendError(this.#pipeline.fenced);
+    if (this.#pipeline.stopped !== undefined) throw notAccepted(this.#pipeline.stopped);
     if (this.#closed) throw new ClosedError("the producer is closed");
     if (this.#senders.length > 0 || !this.#pipeline.hasCapacity(frame.length)) {
       return this.#wait(frame, report, at, options?.signal);
@@ -211,6 +215,9 @@ export class Producer {
     if (error === undefined) return;
     this.#unflushed.add(error);
     this.#failed.add(error);
+    // Records that fail together share their error.
+    if (error !== this.#said) complain(`a record without a callback has failed: ${textOf(error)}`);
+    this.#said = error;
   };
 
   readonly #atExit = (): void => {
@@ -249,13 +256,35 @@ export class Producer {
   }
 
   /**
-   * Resolves when every record that was sent has its outcome. A signal only ends the wait. Rejects with a
-   * NotAckedError if a record without a callback has failed since the last flush.
+   * Resolves when every record that was sent has its outcome. Rejects with a NotAckedError if a record
+   * without a callback has failed since the last flush.
+   *
+   * The wait ends at the signal. Without one, it ends when timeoutMs has passed without an outcome, with a
+   * NotAckedError whose cause is a TimedOutError. The producer keeps the records that are still pending.
    */
   async flush(options?: CallOptions): Promise<void> {
-    await this.#outcomes(options?.signal);
+    await (options?.signal === undefined ? this.#outcomesUnlessStalled() : this.#outcomes(options.signal));
     const error = this.#unflushed.take(this.#path);
     if (error !== undefined) throw error;
+  }
+
+  async #outcomesUnlessStalled(): Promise<void> {
+    if (this.#allSettled()) return;
+    const pipeline = this.#pipeline;
+    const stalled = new AbortController();
+    let settled = pipeline.writer.settled;
+    const checks = setInterval(() => {
+      if (pipeline.writer.settled === settled) {
+        const pending = pipeline.length + pipeline.pushes.length + this.#senders.length;
+        stalled.abort(new NotAckedError(pending, this.#path, new TimedOutError(pipeline.explain("no outcome yet"))));
+      }
+      settled = pipeline.writer.settled;
+    }, this.#timeoutMs);
+    try {
+      await this.#outcomes(stalled.signal);
+    } finally {
+      clearInterval(checks);
+    }
   }
 
   async #outcomes(signal?: AbortSignal): Promise<void> {
@@ -278,12 +307,12 @@ export class Producer {
   }
 
   /**
-   * Flushes for at most timeoutMs, then closes the connection. All callbacks have run when it
+   * Flushes for at most timeoutMs, by default the producer's, then closes. All callbacks have run when it
    * resolves. Records still unsettled at the timeout are unknown; a ClosedError marks those that
    * were never written. Further calls have no effect. Rejects with a NotAckedError if any record
    * without a callback was not acked.
    */
-  async close(timeoutMs: number = DEFAULT_TIMEOUT_MS): Promise<void> {
+  async close(timeoutMs: number = this.#timeoutMs): Promise<void> {
     this.#closing = true;
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<void>((resolve) => (timer = setTimeout(resolve, timeoutMs)));
@@ -354,9 +383,9 @@ export class Producer {
 
   /** Admits blocked senders, and resolves pending flushes once the pipeline is empty. */
   #settled(): void {
-    const fenced = this.#pipeline.fenced;
-    while (fenced !== undefined && this.#senders.length > 0) {
-      this.#senders.shift()!.refused(new FencedSendError(fenced));
+    const stopped = this.#pipeline.stopped;
+    while (stopped !== undefined && this.#senders.length > 0) {
+      this.#senders.shift()!.refused(notAccepted(stopped));
     }
     for (let next = this.#senders.first; next !== undefined; next = this.#senders.first) {
       const frame = next.frame;
@@ -372,6 +401,11 @@ export class Producer {
     this.#holdProcess();
     if (this.#allSettled()) for (const resolve of this.#idle) resolve();
   }
+}
+
+/** Returns the error of a send to a producer that has stopped for a reason. */
+function notAccepted(reason: WeirError): WeirError {
+  return reason instanceof FencedError ? new FencedSendError(reason) : new ClosedError(textOf(reason));
 }
 
 /** One connection of a producer. */

@@ -7,14 +7,13 @@ import { writeSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { pino, type Logger } from "pino";
-import { Client, FencedError, Producer, type WeirError } from "../src/index.js";
+import { Client, ClosedError, FencedError, Producer, type WeirError } from "../src/index.js";
 import { Destination } from "../src/pino.js";
 
 const transport = process.argv[2] === "transport";
 let client: Client | undefined;
 let producer: Producer | undefined;
 let logger: Logger;
-let closeMs = 0;
 let events = 0;
 const outcomes: string[] = [];
 
@@ -35,13 +34,18 @@ if (process.argv[2] === "once") {
   for (let n = last + 1; n <= Number(count); n++) {
     await producer.send(`${name} ${n}`, ({ error }) => error && process.exit(1));
   }
-  await producer.flush();
+  await producer.flush({ signal: new AbortController().signal });
   process.exit(Number.isNaN(last) ? 1 : 0);
 }
 
 function failed(error: Error): string {
   writeSync(2, `${error.message}\n`);
   return "failed";
+}
+
+function notAccepted(error: WeirError): string {
+  if (error instanceof ClosedError) return "stopped";
+  return error instanceof FencedError && !error.mayBeStored ? "fenced" : error.message;
 }
 
 function call(ms: string, text: string): Promise<string> {
@@ -55,13 +59,9 @@ const commands: Record<string, (a: string, b: string) => unknown> = {
   client: (ms) => void (client = new Client({ timeoutMs: Number(ms) })),
   push: (text) => client!.push(text).then(() => "acked", (error: WeirError) => error.state),
   producer: (ms) => void (producer = new Producer({ timeoutMs: Number(ms) })),
-  simple(ms) {
-    closeMs = Number(ms);
-    producer = new Producer({ timeoutMs: closeMs });
-  },
+  simple: (ms) => void (producer = new Producer({ timeoutMs: Number(ms) })),
   handler(ms) {
-    closeMs = Number(ms);
-    producer = new Producer({ minBackoffMs: 3_600_000, maxBackoffMs: 3_600_000 });
+    producer = new Producer({ timeoutMs: Number(ms), minBackoffMs: 3_600_000, maxBackoffMs: 3_600_000 });
   },
   call,
   async calls(count) {
@@ -70,7 +70,8 @@ const commands: Record<string, (a: string, b: string) => unknown> = {
   },
   add: (text) => producer!.send(text),
   check: () => producer!.flush().catch(failed),
-  close: () => producer!.close(closeMs).catch(failed),
+  close: () => producer!.close().catch(failed),
+  nudge: () => "ok",
   "exit-hook": () => "ok",
   resume,
   position: (name) => producer!.resumePosition(name).then(
@@ -79,8 +80,8 @@ const commands: Record<string, (a: string, b: string) => unknown> = {
   ),
   "send-at": (text, at) => producer!.sendAt(text, at, ({ state }) => void outcomes.push(`${text}=${state}`)),
   send: (text) => producer!.send(text, ({ state }) => void outcomes.push(`${text}=${state}`))
-    .catch((error: WeirError) => (error instanceof FencedError && !error.mayBeStored ? "fenced" : error.message)),
-  flush: () => producer!.flush().then(() => outcomes.splice(0).join(" ")),
+    .catch(notAccepted),
+  flush: () => producer!.flush({ signal: new AbortController().signal }).then(() => outcomes.splice(0).join(" ")),
   logger(bytes, ms) {
     const options = { queueBytes: Number(bytes), closeTimeoutMs: Number(ms) };
     const target = fileURLToPath(new URL("../src/pino.js", import.meta.url));

@@ -264,13 +264,14 @@ run(
     replying(nack(Reason.EmptyPayload)),
   ],
   async (producer, tally, server) => {
+    const patient = { signal: AbortSignal.timeout(WATCHDOG_MS) };
     await tally.send(producer, 1);
-    await producer.flush();
+    await producer.flush(patient);
     assert.ok(tally.error(0) instanceof weir.TimedOutError);
     timedOut.open();
     await server.handled[0];
     await tally.send(producer, 1, 1);
-    await producer.flush();
+    await producer.flush(patient);
     assert.notEqual(tally.states()[1], "acked"); // refused, or timed out under load
   },
   { timeoutMs: 50 },

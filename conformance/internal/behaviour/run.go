@@ -2,7 +2,6 @@ package behaviour
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +57,7 @@ type run struct {
 	wait    func() error // for the driver's end, after which stderr is complete
 	in      io.Writer
 	out     *bufio.Reader
-	stderr  bytes.Buffer
+	stderr  transcript
 	command []string // the latest one
 	unsent  []string // the records that the driver has reported as certainly not stored
 }
@@ -93,7 +92,7 @@ func play(ctx context.Context, script string, command []string) error {
 	cancel()
 	_ = r.wait() // the driver was just killed
 	err = errors.Join(err, r.checkUnsent())
-	if err != nil && r.stderr.Len() > 0 {
+	if err != nil && r.stderr.String() != "" {
 		return fmt.Errorf("%w; standard error: %.1000q", err, r.stderr.String())
 	}
 	return err
@@ -167,6 +166,8 @@ func (r *run) step(ctx context.Context, step string) error {
 		if !strings.Contains(r.stderr.String(), strings.ReplaceAll(argument, "SOCKET", d.path)) {
 			return errors.New("the driver did not say so")
 		}
+	case "says":
+		return r.stderr.await(ctx, argument)
 	case "kill":
 		err := r.driver.Process.Kill()
 		_ = r.wait() // it was killed
@@ -254,7 +255,7 @@ func (r *run) count(total string, mayLose bool) error {
 		lines, _ := strconv.Atoi(m[1]) // digits
 		reported += lines
 	}
-	if mayLose && reported < missing && !risk.Match(r.stderr.Bytes()) || !mayLose && missing+reported > 0 {
+	if mayLose && reported < missing && !risk.MatchString(r.stderr.String()) || !mayLose && missing+reported > 0 {
 		return fmt.Errorf("%d of %d events are not stored, and %d are reported as lost", missing, n, reported)
 	}
 	return nil

@@ -11,7 +11,8 @@
 //	fork TEXT        the same in a forked child
 //	resume NAME N    name the producer, with at least N, and answer the number or "refused"; after other
 //	                 errors, ask again
-//	send TEXT        send a record with the producer, or answer "fenced" if it says that it sent nothing
+//	send TEXT        send a record with the producer, or answer "fenced" or "stopped" (at a refusal) if it
+//	                 says that it sent nothing
 //	position NAME    name the producer, and answer "LAST @POSITION REFUSED LAST-REFUSED", or "refused"
 //	send-at TEXT POS send a record with a position
 //	handler MS       create a producer for request handlers, with a backoff of an hour if that can be set; close
@@ -21,11 +22,13 @@
 //	calls N          push "event 1" to "event N" from N threads or tasks, and answer "ok" if all are acked
 //	simple MS        create a producer for records without a callback
 //	add TEXT         send such a record
-//	check, close     flush or close that producer; if that fails, print why on standard error, and answer "failed"
+//	check, close     flush or close that producer within its own timeout; if that fails, print why on standard
+//	                 error, and answer "failed"
+//	nudge            let a producer without a thread of its own settle its records, without a flush
 //	exit-hook        answer "skip" if the library does not flush when the program ends
 //	exit-report      answer "ok" if it at least reports the records without an ack then
 //	fork-send TEXT   send a record in a forked child, flush there, and answer its STATE
-//	flush            flush, and answer "TEXT=STATE ..." for the outcomes since the last flush, in order
+//	flush            wait for all outcomes, and answer "TEXT=STATE ..." for those since the last flush, in order
 //	logger BYTES MS  set up logging with that queue size and wait for acks, and the ack level ERROR
 //	log N            log N lines below the ack level, which say "event 1", "event 2" and so on
 //	error            log one such line at the ack level
@@ -69,6 +72,7 @@ import (
 //	holds A B          it has stored exactly these records, in this order
 //	said TEXT          the driver, which has ended, wrote TEXT to standard error once
 //	mentioned TEXT     the same, at least once; SOCKET stands for the path
+//	says TEXT          wait until the running driver has written TEXT to standard error
 //	stored N           events 1 to N are stored, each once
 //	accounted N        the events of 1 to N that are not stored are counted on standard error
 //	commits-below N    the daemon has delayed a reply, as for a sync, fewer than N times
@@ -88,6 +92,7 @@ const (
 	logger   = "logger 8388608 60000; "
 	// down is a logger without a daemon, which gives up quickly.
 	down   = "stop; logger 2000 200; "
+	failed = "a record without a callback has failed"
 	tooOld = "does not support numbered pushes"
 )
 
@@ -120,8 +125,14 @@ func scenarios() []scenario {
 			"lose; send c; await c; send d; flush -> c=acked d=acked; holds a b c d"},
 		{"producer/lost-progress", producer + "send a; flush -> a=acked; forget; send hangup; flush -> hangup=acked; " +
 			"kill; said may be stored twice"},
-		{"producer/gives-up", "full; producer 200; send a; flush -> a=unknown; " +
-			"well; send b; flush -> b=acked|b=unknown"},
+		// Six nacks take longer than the timeout, because of the backoff.
+		{"producer/keeps-while-full", "full; producer 200; send a; flush &; nacked 6; well; -> a=acked; holds a"},
+		{"producer/keeps-while-down", "stop; producer 50; send a &; outage; -> ok; flush -> a=acked; holds a"},
+		{"producer/flush-is-bounded", "full; producer 200; send a; check -> failed; well; flush -> a=acked; holds a"},
+		{"producer/flush-is-bounded-while-down", "stop; producer 200; send a; check -> failed; start; flush -> a=acked"},
+		{"producer/close-is-bounded", "full; simple 200; add a; add b; close -> failed; kill; " +
+			"mentioned 2 records were not acked"},
+		{"producer/says-refusal", simple + "add refuse; add a; nudge; says " + failed + "; says PayloadTooLarge"},
 		{"producer/old-daemon", "old; " + producer + "send a; send b; flush -> a=acked b=acked; " +
 			"lose; send c; flush -> c=unknown; send d; flush -> d=acked; " +
 			"stop; well; start; lose; send e; flush -> e=acked; holds a b c d e; kill; said " + tooOld},
@@ -134,8 +145,8 @@ func scenarios() []scenario {
 		{"producer/named-persists", "producer 200; resume n 0 -> 0; full; send a; flush &; nacked 5; well; -> a=acked"},
 		{"producer/fenced", producer + "resume n 0 -> 0; send a; flush -> a=acked; claim n; " +
 			"send b; flush -> b=unknown; send c -> fenced; holds a"},
-		{"producer/late-reply", "producer 500; send late; flush -> late=unknown|late=acked; release; " +
-			"send nack; flush -> nack=unknown|nack=acked"},
+		{"producer/late-reply", "producer 500; send late; flush -> late=acked; release; " +
+			"send nack; flush -> nack=acked; holds late nack"},
 		{"producer/stray-reply", producer + "send stray; flush -> stray=acked; send nack; flush -> nack=acked"},
 		{"producer/flushes-itself", producer + "send a; await a; send b; send c; await c"},
 		{"producer/idle-restart", producer + "send a; flush -> a=acked; stop; start; send b; flush -> b=acked"},
@@ -146,9 +157,17 @@ func scenarios() []scenario {
 		{"producer/position", producer + "position n -> 0 @ 0 0; send-at a 10; send-at b 20; send c; " +
 			"flush -> a=acked b=acked c=acked; " + producer + "position n -> 3 @20 0 0; lose; send-at d " + longest +
 			"; flush -> d=acked; " + producer + "position n -> 4 @" + longest + " 0 0; holds a b c d"},
+		// The second run stops at the same record, and the third leaves it out.
 		{"producer/position-after-refusal", producer + "position n -> 0 @ 0 0; send-at a 10; send-at refuse 20; " +
-			"flush -> a=acked refuse=refused; " + producer + "position n -> 1 @10 0 0; send-at refuse 20; " +
-			"send-at b 30; flush -> refuse=refused b=acked; " + producer + "position n -> 3 @30 1 2"},
+			"flush -> a=acked refuse=refused; send b -> stopped; " + producer + "position n -> 1 @10 0 0; " +
+			"send-at refuse 20; flush -> refuse=refused; " + producer + "position n -> 1 @10 0 0; send-at b 30; " +
+			"flush -> b=acked; " + producer + "position n -> 2 @30 0 0; holds a b"},
+		// The daemon holds its reply to "late" until the later records are accepted.
+		{"producer/named-stops", producer + "resume n 0 -> 0; send late; arrived late; send refuse; send b; release; " +
+			"flush -> late=acked refuse=refused b=unknown; send c -> stopped; " + producer + "resume n 2 -> 2; send b; " +
+			"flush -> b=acked; holds late b"},
+		{"producer/named-stops-simple", simple + "resume n 0 -> 0; add late; arrived late; add refuse; add b; release; " +
+			"close -> failed; holds late; kill; mentioned 2 records were not acked; mentioned PayloadTooLarge"},
 		{"producer/position-old-daemon", "counts-only; " + producer + "position n -> refused; resume n 0 -> 0; " +
 			"send a; flush -> a=acked"},
 		{"producer/resume-retries", producer + "position hangup -> 0 @ 0 0; " + producer + "position nack -> 0 @ 0 0"},
@@ -171,6 +190,7 @@ func scenarios() []scenario {
 		{"push/named", handler + "resume n 0 -> 0; stop; call 200 a -> unsent; start; " +
 			call + "b -> acked; " + handler + "resume n 0 -> 1; holds b"},
 		{"push/fenced", handler + "resume n 0 -> 0; claim n; " + call + "a -> unknown; call 600000 b -> unsent"},
+		{"push/named-stops", handler + "resume n 0 -> 0; " + call + "refuse -> refused; call 600000 b -> unsent"},
 		{"push/closed", handler + call + "a -> acked; close; call 600000 b -> unsent"},
 
 		{"producer/simple", simple + "add a; add nack; check; holds a nack; add b; close; holds a nack b"},

@@ -75,22 +75,19 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 	case "push":
 		return name(weir.StateOf(d.client.Push(ctx, weir.Durable, []byte(a)))), nil
 	case "producer", "simple":
-		d.closeWait = millis(a)
 		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a)})
 	case "handler":
-		d.closeWait = millis(a)
-		d.producer = weir.NewProducer(weir.ProducerOptions{MinBackoff: time.Hour, MaxBackoff: time.Hour})
+		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a), MinBackoff: time.Hour, MaxBackoff: time.Hour})
 	case "call":
 		return d.call(ctx, millis(a), b), nil
 	case "calls":
 		return d.calls(ctx, number(a)), nil
 	case "add":
 		return "ok", d.producer.Send(ctx, []byte(a), nil)
+	case "nudge":
 	case "check":
 		return verdict(d.producer.Flush(ctx)), nil
 	case "close":
-		ctx, cancel := context.WithTimeout(ctx, d.closeWait)
-		defer cancel()
 		return verdict(d.producer.Close(ctx)), nil
 	case "position":
 		at, err := d.producer.ResumePosition(ctx, a)
@@ -107,6 +104,9 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 		if errors.Is(err, weir.ErrFenced) && !weir.MayBeStored(err) {
 			return "fenced", nil
 		}
+		if errors.Is(err, weir.ErrClosed) && !weir.MayBeStored(err) {
+			return "stopped", nil
+		}
 		return "ok", err
 	case "resume":
 		last, err := d.resume(ctx, a, number(b))
@@ -115,6 +115,8 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 		}
 		return fmt.Sprint(last), nil
 	case "flush":
+		ctx, cancel := context.WithTimeout(ctx, time.Hour)
+		defer cancel()
 		err := d.producer.Flush(ctx)
 		d.mu.Lock()
 		defer d.mu.Unlock()

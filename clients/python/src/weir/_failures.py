@@ -4,11 +4,16 @@ from __future__ import annotations
 
 from typing import Callable
 
+from ._writer import complain
 from .errors import NotAckedError, Outcome, WeirError
 
 
+class StalledError(NotAckedError, TimeoutError):
+    """A flush has waited for the producer's timeout without an outcome. The producer keeps its records."""
+
+
 class Failures:
-    """flush raises for each failure once, and close for all of them."""
+    """Standard error hears of a failure at once. flush raises for each failure once, and close for all of them."""
 
     def __init__(self, path: str) -> None:
         self.used = False  # a record had no callback
@@ -16,6 +21,7 @@ class Failures:
         self._total = self._untold = 0
         self._first: WeirError | None = None
         self._first_untold: WeirError | None = None
+        self._said: WeirError | None = None
 
     def or_count(self, report: Callable[[Outcome], None] | None) -> Callable[[Outcome], None]:
         """Return report, or else a callback that counts a failure."""
@@ -30,6 +36,16 @@ class Failures:
             self._first_untold = self._first_untold or outcome.error
             self._total += 1
             self._untold += 1
+            if outcome.error is not self._said:  # records that fail together share their error
+                self._said = outcome.error
+                complain(f"a record without a callback has failed: {outcome.error.args[0]}")
+
+    def stalled(self, pending: int, trouble: WeirError | None) -> StalledError:
+        """Return the error of a flush that leaves pending records, which trouble holds up."""
+        why = f"{self._path} has not replied" if trouble is None else trouble.args[0]
+        error = StalledError(f"{pending} records have no outcome yet: {why}")
+        error.count, error.__cause__ = pending, trouble
+        return error
 
     def untold(self) -> bool:
         return self._untold > 0

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import itertools
 import logging
-import time
 from collections import deque
 from typing import Callable, Deque, List, NamedTuple, Optional
 
@@ -15,6 +14,7 @@ from ._pushes import Push, Pushes
 from ._writer import OLDEST, RESENT, Writer, complain, encode
 from .codec import HEADER_BYTES, TRAILER_BYTES, MessageType, Reason
 from .errors import (
+    ClosedError,
     FencedError,
     NotSentError,
     Outcome,
@@ -26,7 +26,7 @@ from .errors import (
     UnknownReasonError,
     WeirError,
 )
-from ._exchange import DEFAULT_TIMEOUT_SECONDS, ReplyBuffer
+from ._exchange import ReplyBuffer
 
 Report = Callable[[Outcome], None]
 
@@ -65,17 +65,16 @@ class Pipeline:
     """A FIFO of records, whose outcomes are reported in the same order.
 
     A record is queued until next_chunk returns it, and in flight after that. The pipeline holds up
-    to max_records frames totaling max_bytes, or a single larger frame. It resends records to a
-    daemon that is up for resend seconds. See docs/reference/wire.md, "What a producer does".
+    to max_records frames totaling max_bytes, or a single larger frame. See
+    docs/reference/wire.md, "What a producer does".
 
     A record leaves the FIFO only for its callback, so that an exception cannot lose it. After an
     exception in next_chunk, received or lost, call lost.
     """
 
-    def __init__(self, max_records: int, max_bytes: int, resend: float = DEFAULT_TIMEOUT_SECONDS) -> None:
+    def __init__(self, max_records: int, max_bytes: int) -> None:
         self._max_records = max(1, max_records)
         self._max_bytes = max_bytes
-        self._resend = resend
         self._writer = Writer()
         self._records: Deque[_Record] = deque()
         self._pushes = Pushes()
@@ -85,8 +84,8 @@ class Pipeline:
         self._oversized = 0  # the number of a record that may fit only a plain Push
         self._attempted = 0  # records up to this number were written
         self._unanswered = 0  # the same, on a connection that ended without a reply
-        self._failing_since: Optional[float] = None  # None after an ack, and while the daemon is down
-        self._fenced: Optional[FencedError] = None
+        self._stopped: WeirError | None = None  # why a named producer takes no more records
+        self._outcomes = 0  # how many were reported
         self._trouble: WeirError | None = None  # the latest failed connect or nack; None after an ack
         self._failed_connects = 0
         # The state of the connection.
@@ -135,22 +134,21 @@ class Pipeline:
         return not count or (count < self._max_records and self._bytes + frame_bytes <= self._max_bytes)
 
     def add(self, frame: bytes, report: Report, position: bytes = b"") -> None:
-        """Add a record, or raise FencedError."""
-        if self._fenced is not None:
-            refusal = FencedError(self._fenced.args[0])
+        """Add a record, or raise FencedError or ClosedError if the producer has stopped."""
+        if self._stopped is not None:
+            refusal = type(self._stopped)(self._stopped.args[0])
             refusal.may_be_stored = False  # unlike the records that were in flight
             raise refusal
         if not self._records:
             self._bytes = 0  # an exception may have left it inexact
-            self._failing_since = None
         self._writer.last += 1  # first, so that an exception skips a number and cannot repeat one
         self._records.append(_Record(frame, report, self._writer.last, position))
         self._bytes += len(frame)
 
     def _admit_pushes(self) -> None:
         """Add the records of the waiting pushes, as far as there is room."""
-        if self._fenced is not None:
-            self._pushes.reject(NotSentError, self._fenced.args[0])
+        if self._stopped is not None:
+            self._pushes.reject(NotSentError, self._stopped.args[0])
             return
         while (push := self._next_push()) is not None:
             if self._pushes.remove(push):
@@ -207,7 +205,7 @@ class Pipeline:
                 if self._failed(flight, error):
                     raise
             else:
-                self._progressed, self._failing_since = True, None
+                self._progressed = True
                 self._trouble, self._failed_connects = None, 0
                 self._land(_ACKED)
         if len(self._replies):
@@ -217,7 +215,7 @@ class Pipeline:
         """Handle a reply that is no ack. Return whether it ends the connection."""
         writer = self._writer
         if isinstance(error, FencedError):
-            self._fenced = error
+            self._stopped = error
         elif flight.numbered and writer.falls_back(error):
             self._falling_back = self._progressed = True
         elif isinstance(error, RefusedError):
@@ -225,6 +223,8 @@ class Pipeline:
             too_large = flight.numbered and error.reason == Reason.PAYLOAD_TOO_LARGE
             self._batch_records = flight.records // 2 if too_large and flight.records > 1 else _BATCH_RECORDS
             if not too_large or (flight.records == 1 and writer.name):
+                if writer.name:  # a later record would move the name past this one
+                    self._stopped = ClosedError(f"the producer has stopped at a refused record: {error.args[0]}")
                 self._land(Outcome(error.state, error))
             elif flight.records == 1:
                 self._oversized = flight.last
@@ -242,10 +242,11 @@ class Pipeline:
         Returns whether to reconnect at once.
         """
         written = [flight for flight in self._flights if flight.start < wrote]
-        if self._fenced is not None:
-            self.abandon(self._fenced)
+        if self._stopped is not None:
+            self.abandon(self._stopped)
         elif written and not self._falling_back:
-            self._attempted = max(self._attempted, written[-1].last)
+            if not isinstance(self._nack, RefusedError):  # after which the daemon reads nothing
+                self._attempted = max(self._attempted, written[-1].last)
             if self._nack is None:
                 self._unanswered = max(self._unanswered, written[-1].last)
             cause = self._nack if isinstance(self._nack, (TransientError, UnknownReasonError)) else error
@@ -259,22 +260,13 @@ class Pipeline:
 
     def _given_up(self, written: List[_Flight]) -> int:
         """Return the number of the last record that is not to be sent again, or 0."""
-        if self._writer.name:
+        if self._writer.name or written[0].numbered:
             return 0
-        if not written[0].numbered:  # a second copy would be stored too
-            return max(flight.last for flight in written if not flight.numbered)
-        if isinstance(self._nack, RefusedError):  # the daemon has not read the later frames
-            return 0
-        if self._failing_since is None:
-            self._failing_since = time.monotonic()
-        elif time.monotonic() - self._failing_since >= self._resend:
-            self._progressed = True
-            return written[-1].last
-        return 0
+        return max(flight.last for flight in written if not flight.numbered)  # a second copy would be stored too
 
     def _unreachable(self, error: WeirError) -> None:
         """Note that connecting failed."""
-        self._failing_since, self._writer.old = None, False
+        self._writer.old = False
         self._trouble = error
         self._pushes.unreachable(error)
         self._failed_connects += 1
@@ -287,7 +279,7 @@ class Pipeline:
 
     def abandon(self, error: WeirError) -> None:
         """Fail all records with error, except that those which may be stored say so."""
-        if self._fenced is None:
+        if not isinstance(self._stopped, FencedError):
             unanswered = UnknownOutcomeError(self._explain("the producer was closed before the reply arrived"))
             self._settle(self._attempted, Outcome(State.UNKNOWN, unanswered))
         self._settle(self._writer.last, Outcome(State.UNKNOWN, error))
@@ -305,6 +297,7 @@ class Pipeline:
         while records and records[0].number <= last:
             report = records[0].report
             self._bytes -= len(records[0].frame)
+            self._outcomes += 1
             del records[0]  # as late as possible: an exception from here on costs the record its callback
             # A failing callback must not affect other records.
             try:

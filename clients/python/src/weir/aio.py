@@ -38,7 +38,14 @@ from .errors import (
 from ._exchange import DEFAULT_TIMEOUT_SECONDS, Payload, ReplyBuffer, Request, T, connect
 from ._link import READ_BYTES
 from ._pipeline import Backoff, Pipeline, Report
-from .producer import DEFAULT_IN_FLIGHT, DEFAULT_IN_FLIGHT_BYTES, MAX_BACKOFF_SECONDS, MIN_BACKOFF_SECONDS, _is_normal
+from .producer import (
+    _OWN_TIMEOUT,
+    DEFAULT_IN_FLIGHT,
+    DEFAULT_IN_FLIGHT_BYTES,
+    MAX_BACKOFF_SECONDS,
+    MIN_BACKOFF_SECONDS,
+    _is_normal,
+)
 from ._session import Session
 
 _OTHER_LOOP = "the producer belongs to another event loop, which is still open: use a weir.Producer for several threads"
@@ -252,7 +259,7 @@ class AsyncProducer:
 
     def _start(self) -> None:
         """Create the state that belongs to one process."""
-        self._pipeline = Pipeline(self._in_flight, self._in_flight_bytes, self._timeout)
+        self._pipeline = Pipeline(self._in_flight, self._in_flight_bytes)
         self._failures = Failures(self._path)
         self._pid = os.getpid()
         self._session: Optional[Session] = None
@@ -360,11 +367,23 @@ class AsyncProducer:
         await self.send(payload, lambda result: None if outcome.done() else outcome.set_result(result), durability)
         return outcome
 
-    async def flush(self) -> None:
-        """Wait until every accepted record has an outcome. Raise as Producer.flush does."""
+    async def flush(self, timeout: Optional[float] = None) -> None:
+        """Wait until every accepted record has an outcome. See Producer.flush."""
         self._leave_parent()
         self._require_loop()
-        await self._await_outcomes()
+        pipeline = self._pipeline
+        while self._is_pending():
+            outcomes = pipeline._outcomes
+            try:
+                await asyncio.wait_for(self._await_outcomes(), self._timeout if timeout is None else timeout)
+            except asyncio.TimeoutError:
+                if timeout is not None:
+                    why = pipeline._explain(f"weir: {len(pipeline)} records have no outcome yet")
+                    raise TimeoutError(why) from None
+                if pipeline._outcomes == outcomes:
+                    raise self._failures.stalled(len(pipeline), pipeline._trouble) from None
+            else:
+                break
         self._failures.raise_new()
 
     def _at_exit(self) -> None:
@@ -372,12 +391,15 @@ class AsyncProducer:
         if error is not None and self._pid == os.getpid():
             complain(error.args[0])
 
+    def _is_pending(self) -> bool:
+        return bool(self._pipeline or self._pipeline._pushes) and not self._closed
+
     async def _await_outcomes(self) -> None:
-        while (self._pipeline or self._pipeline._pushes) and not self._closed:
+        while self._is_pending():
             await self._change()
 
-    async def close(self, timeout: Optional[float] = DEFAULT_TIMEOUT_SECONDS) -> None:
-        """Flush for at most timeout seconds, then close the connection.
+    async def close(self, timeout: Optional[float] = _OWN_TIMEOUT) -> None:
+        """Flush for at most timeout seconds, by default those of the producer, then close the connection.
 
         All callbacks have run when this returns. Records still unsettled at the timeout are
         UNKNOWN; ClosedError marks those that were never written. Further calls have no effect.
@@ -387,6 +409,7 @@ class AsyncProducer:
         self._leave_parent()
         self._require_loop()
         self._pipeline._pushes.shut = True
+        timeout = self._timeout if timeout == _OWN_TIMEOUT else timeout
         try:
             await asyncio.wait_for(self._await_outcomes(), timeout)
         except asyncio.TimeoutError:
@@ -423,7 +446,7 @@ class AsyncProducer:
         trace: Optional[TracebackType],
     ) -> None:
         try:
-            await self.close(DEFAULT_TIMEOUT_SECONDS if _is_normal(error) else 0)
+            await self.close(self._timeout if _is_normal(error) else 0)
         except NotAckedError as failure:
             if _is_normal(error):
                 raise

@@ -28,6 +28,7 @@ DEFAULT_IN_FLIGHT = 256
 DEFAULT_IN_FLIGHT_BYTES = 8 << 20
 MIN_BACKOFF_SECONDS = 0.05
 MAX_BACKOFF_SECONDS = 5.0
+_OWN_TIMEOUT = -math.inf  # as the timeout of close: that of the producer
 
 _SLICE_SECONDS = 0.05  # maximum length of one wait, so that close is noticed
 _EXIT_SECONDS = 5.0  # how long the end of the process waits for a daemon that is down
@@ -43,9 +44,8 @@ class Producer:
     """Pipelines records, reports their outcomes in order, and reconnects with backoff.
 
     The callback of every accepted record runs exactly once. The producer numbers its records and
-    resends those without a reply, and weir stores each once. A record is UNKNOWN only at close,
-    after a daemon that is up has not acked it for timeout seconds, or if the daemon is too old for
-    numbered records.
+    resends those without a reply, and weir stores each once. A record is UNKNOWN only if the
+    producer is closed or has stopped, or if the daemon is too old for numbered records.
 
     Callbacks run on whichever thread does the I/O: a caller of send or flush, or the producer's
     background thread. The producer is thread-safe. If it is not closed, it flushes when the process
@@ -57,9 +57,9 @@ class Producer:
     In a forked child, a producer without a name starts afresh, and leaves the parent's records to the parent.
 
     path and ssl_context are as for Client. timeout is the reply timeout for the oldest record in
-    flight. send blocks once in_flight records or in_flight_bytes bytes are unsettled. linger is how
-    long a record of send waits for others before it is written. Times are in seconds. jitter returns a
-    number in [0, 1).
+    flight, and the default for push, flush and close. send blocks once in_flight records or in_flight_bytes
+    bytes are unsettled. linger is how long a record of send waits for others before it is written. Times
+    are in seconds. jitter returns a number in [0, 1).
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class Producer:
         """Create the state that belongs to one process."""
         # Guarded by _lock.
         self._lock: Any = threading.RLock()  # the stubs omit _is_owned
-        self._pipeline = Pipeline(self._in_flight, self._in_flight_bytes, self._timeout)
+        self._pipeline = Pipeline(self._in_flight, self._in_flight_bytes)
         self._failures = Failures(self._path)
         self._stalled = False  # a flush at exit has timed out
         self._eager = min(_EAGER_RECORDS, max(1, self._in_flight))
@@ -122,7 +122,8 @@ class Producer:
 
         If at_least is higher, that is returned. The next send gets the following number, so call
         this before the first. name has 1 to 255 bytes. An earlier producer of that name gets
-        FencedError. A named producer resends until it is closed. Raises as Client.push does.
+        FencedError. A named producer stops at a refused record: later sends raise ClosedError.
+        Raises as Client.push does.
         """
         return self._resume(name, at_least, 0).last
 
@@ -209,9 +210,23 @@ class Producer:
     def flush(self, timeout: Optional[float] = None) -> None:
         """Send the queued records and wait for all outcomes, or raise TimeoutError.
 
+        Without a timeout, it waits until the producer's has passed without an outcome. That TimeoutError is
+        also a NotAckedError. The producer keeps the records that are still pending.
+
         Raise NotAckedError if a record without a callback has failed since the last flush.
         """
-        self._locked(self._flush, _until(timeout))
+        if timeout is not None:
+            self._locked(self._flush, _until(timeout))
+            return
+        self._check_process()
+        while True:
+            outcomes = self._pipeline._outcomes
+            try:
+                self._locked(self._flush, _until(self._timeout))
+                return
+            except TimeoutError:
+                if self._pipeline._outcomes == outcomes:
+                    raise self._failures.stalled(len(self._pipeline), self._pipeline._trouble) from None
 
     def _flush(self, until: float) -> None:
         self._await_outcomes(until)
@@ -249,8 +264,8 @@ class Producer:
         if error is not None:
             complain(error.args[0])
 
-    def close(self, timeout: Optional[float] = DEFAULT_TIMEOUT_SECONDS) -> None:
-        """Flush for at most timeout seconds, then close the connection.
+    def close(self, timeout: Optional[float] = _OWN_TIMEOUT) -> None:
+        """Flush for at most timeout seconds, by default those of the producer, then close the connection.
 
         All callbacks have run when this returns. Records still unsettled at the timeout are
         UNKNOWN; ClosedError marks those that were never written. Further calls have no effect.
@@ -262,7 +277,7 @@ class Producer:
         if self._ended:
             return
         try:
-            self._locked(self._await_pushes_and_outcomes, _until(timeout))
+            self._locked(self._await_pushes_and_outcomes, _until(self._timeout if timeout == _OWN_TIMEOUT else timeout))
         except (TimeoutError, ClosedError):
             pass  # the callbacks report the failure
         self._closing = True
@@ -293,7 +308,7 @@ class Producer:
         trace: Optional[TracebackType],
     ) -> None:
         try:
-            self.close(DEFAULT_TIMEOUT_SECONDS if _is_normal(error) else 0)
+            self.close(self._timeout if _is_normal(error) else 0)
         except NotAckedError as failure:
             if _is_normal(error):
                 raise

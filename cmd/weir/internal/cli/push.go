@@ -240,7 +240,7 @@ func pushBatched(ctx context.Context, s streams, o pushOptions, in *input, tier 
 	stopAtRefusal := o.name != "" && !o.keepGoing
 	p := weir.NewProducer(weir.ProducerOptions{
 		Path: o.socket, Durability: tier, BatchRecords: o.batch,
-		Timeout: o.timeout, Resend: min(o.timeout, pushResend), StopAtRefusal: stopAtRefusal,
+		Timeout: o.timeout, Resend: min(o.timeout, pushResend), KeepGoing: o.keepGoing,
 	})
 	named := namedPush{name: o.name, producer: p, in: in, notices: s.err, keepGoing: o.keepGoing}
 	if o.name != "" {

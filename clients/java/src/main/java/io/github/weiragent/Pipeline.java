@@ -63,7 +63,7 @@ final class Pipeline {
 	private long bytes; // total size of the unsettled frames
 	private boolean parked; // the I/O thread sleeps until a record is added
 	private boolean shut; // no more records are accepted
-	private boolean fenced; // the reason for shut
+	private Supplier<WeirException> stopped; // the reason for shut, or null
 	private boolean ended; // unsettled records are to be abandoned
 
 	/** Holds up to maxRecords frames totaling maxBytes, or a single larger frame. */
@@ -86,7 +86,7 @@ final class Pipeline {
 				left = changed.awaitNanos(left);
 			}
 			if (shut) {
-				throw fenced ? new WeirException.Fenced(false) : new WeirException.Closed("the producer is closed");
+				throw stopped != null ? stopped.get() : new WeirException.Closed("the producer is closed");
 			}
 			waiting.add(e);
 			added++;
@@ -107,8 +107,8 @@ final class Pipeline {
 		boolean wake;
 		lock.lock();
 		try {
-			if (fenced) {
-				throw Push.notSent(new WeirException.Fenced(false));
+			if (stopped != null) {
+				throw Push.notSent(stopped.get());
 			}
 			if (shut) {
 				throw new WeirException.Closed("the producer is closed");
@@ -248,11 +248,11 @@ final class Pipeline {
 		}
 	}
 
-	/** Stops accepting records, because another producer has taken the name. */
-	void fence() {
+	/** Stops accepting records. reason makes the error of each later call. */
+	void stop(Supplier<WeirException> reason) {
 		lock.lock();
 		try {
-			fenced = true;
+			stopped = reason;
 			shut();
 		} finally {
 			lock.unlock();

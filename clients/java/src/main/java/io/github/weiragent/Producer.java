@@ -20,8 +20,8 @@ import javax.net.ssl.SSLContext;
  * be quick and must not call the producer; a CompletableFuture's {@code future::complete} works well.
  *
  * <p>The producer numbers its records and resends those without a reply, and weir stores each once.
- * A record is {@link State#UNKNOWN} only at close, after a daemon that is up has not acked it for the
- * timeout, or if the daemon is too old for numbered records.
+ * A record is {@link State#UNKNOWN} only if the producer is closed or has stopped, or if the daemon is
+ * too old for numbered records.
  */
 public final class Producer implements AutoCloseable {
 	/** Options for a Producer. */
@@ -72,7 +72,7 @@ public final class Producer implements AutoCloseable {
 			return this;
 		}
 
-		/** Sets the reply timeout for the oldest record in flight; default 30 s. */
+		/** Sets the reply timeout for the oldest record in flight, and the default for push and close; default 30 s. */
 		public Options timeout(Duration timeout) {
 			this.timeout = timeout;
 			return this;
@@ -115,6 +115,7 @@ public final class Producer implements AutoCloseable {
 	private final Backoff backoff;
 	private final Resender resender;
 	private Session session;
+	private WeirException said; // the latest failure that was reported on standard error
 	private long retryAt = System.nanoTime();
 	private long failedAt = retryAt; // when the last connection or attempt ended
 
@@ -129,7 +130,7 @@ public final class Producer implements AutoCloseable {
 				: Address.parse(options.address, options.sslContext, System.getenv());
 		timeout = options.timeout;
 		timeoutNanos = Times.positiveNanos(options.timeout, "timeout");
-		resender = new Resender(options.numbered, timeoutNanos);
+		resender = new Resender(options.numbered);
 		backoff = new Backoff(Times.positiveNanos(options.minBackoff, "backoff"),
 				Times.positiveNanos(options.maxBackoff, "backoff"), options.jitter);
 		try {
@@ -152,7 +153,8 @@ public final class Producer implements AutoCloseable {
 	 * Names the producer, and returns the number of the last record that weir has under that name, or
 	 * atLeast if that is higher. The next send gets the following number, so call this before the
 	 * first. An earlier producer of that name gets {@link WeirException.Fenced}. A named producer
-	 * resends until it is closed. Throws as {@link Client#push(byte[])} does.
+	 * stops at a refused record: later sends throw {@link WeirException.Closed}. Throws as
+	 * {@link Client#push(byte[])} does.
 	 *
 	 * @param name 1 to 255 bytes in UTF-8
 	 */
@@ -298,6 +300,10 @@ public final class Producer implements AutoCloseable {
 		if (outcome.error() != null) {
 			unflushed.add(outcome.error(), 1);
 			failed.add(outcome.error(), 1);
+			if (!outcome.error().equals(said)) { // records that fail together share their error
+				said = outcome.error();
+				Writer.STDERR.println("weir: a record without a callback has failed: " + said.text());
+			}
 		}
 	}
 
@@ -325,7 +331,7 @@ public final class Producer implements AutoCloseable {
 	}
 
 	/**
-	 * Waits until all earlier records have an outcome. Returns false on timeout.
+	 * Waits until all earlier records have an outcome. Returns false on timeout, and keeps the pending ones.
 	 *
 	 * @throws UncheckedIOException if a record without a callback has failed since the last flush
 	 */

@@ -21,15 +21,11 @@ final class Resender {
 	volatile WeirException trouble;
 
 	private final boolean numbered;
-	private final long resendNanos;
-	private boolean failing; // false after an ack, and while the daemon is down
-	private long failingSince;
 	private long failedConnects;
 
-	/** Resends to a daemon that is up for resendNanos. Without numbered, every daemon counts as old. */
-	Resender(boolean numbered, long resendNanos) {
+	/** Without numbered, every daemon counts as old. */
+	Resender(boolean numbered) {
 		this.numbered = numbered;
-		this.resendNanos = resendNanos;
 	}
 
 	/** Reports whether this connection takes numbered pushes. */
@@ -48,26 +44,14 @@ final class Resender {
 		return false;
 	}
 
-	/** Notes a failed attempt, and reports whether to give up its records. */
-	boolean expired() {
-		if (failing) {
-			return !writer.named() && System.nanoTime() - failingSince >= resendNanos;
-		}
-		failing = true;
-		failingSince = System.nanoTime();
-		return false;
-	}
-
 	void acked() {
 		trouble = null;
 		failedConnects = 0;
-		restart();
 	}
 
 	void unreachable(WeirException error) {
 		old = false;
 		trouble = error;
-		restart();
 		failedConnects++;
 		if (failedConnects == WARN_AFTER) {
 			Writer.STDERR.println(explain("weir: records are waiting in memory"));
@@ -78,10 +62,5 @@ final class Resender {
 	String explain(String text) {
 		WeirException cause = trouble;
 		return cause == null ? text : text + ": " + cause.text();
-	}
-
-	/** Gives later attempts the whole time. */
-	void restart() {
-		failing = false;
 	}
 }

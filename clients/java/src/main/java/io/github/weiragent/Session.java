@@ -19,7 +19,7 @@ final class Session {
 	/** A frame that awaits its reply. start and end are offsets in the connection's output. */
 	private record Flight(List<Pipeline.Entry> entries, boolean numbered, long start, long end) {}
 
-	private enum Ending { FAILURE, REFUSAL, FALLBACK, FENCED }
+	private enum Ending { FAILURE, REFUSAL, FALLBACK, FENCED, STOPPED }
 
 	private final Connection connection;
 	private final Pipeline pipeline;
@@ -104,28 +104,27 @@ final class Session {
 		while (!inFlight.isEmpty() && !inFlight.peek().numbered() && !writer.named()) {
 			settle(Outcome.of(error));
 		}
-		if (ending == Ending.FAILURE && !inFlight.isEmpty() && resender.expired()) {
-			progressed = true;
-			while (!inFlight.isEmpty()) {
-				settle(Outcome.of(error));
-			}
-			if (!pipeline.hasWaiting()) {
-				resender.restart();
-			}
-		}
 		while (!inFlight.isEmpty()) {
 			requeueLast();
 		}
 		if (ending == Ending.FENCED) {
-			pipeline.fence();
-			pipeline.rejectPushes(() -> Push.notSent(error));
-			while (pipeline.hasWaiting()) {
-				report(pipeline.take(Integer.MAX_VALUE), Outcome.of(error));
-			}
+			pipeline.stop(() -> new WeirException.Fenced(false));
+		}
+		if (ending == Ending.FENCED || ending == Ending.STOPPED) {
+			failRest(error);
 		}
 		resender.old = ending == Ending.FALLBACK;
 		releaseCapacity();
 		return progressed || ending != Ending.FAILURE;
+	}
+
+	/** Fails the records of a producer that has stopped. Those that may be stored say so. */
+	private void failRest(WeirException error) {
+		pipeline.rejectPushes(() -> Push.notSent(error));
+		WeirException unanswered = error.mayBeStored() ? error : new WeirException.UnknownOutcome(error.text(), null);
+		for (Pipeline.Entry e = pipeline.take(); e != null; e = pipeline.take()) {
+			report(List.of(e), Outcome.of(writer.settled < resender.attempted ? unanswered : error));
+		}
 	}
 
 	private void requeueLast() {
@@ -257,6 +256,9 @@ final class Session {
 		} else if (e instanceof WeirException.Refused refusal) {
 			ending = Ending.REFUSAL;
 			if (resender.isFinal(refusal, flight.numbered(), flight.entries().size())) {
+				if (writer.named()) {
+					return stopAt(refusal);
+				}
 				settle(Outcome.of(e));
 			}
 			return new WeirException.UnknownOutcome("the daemon closed after an earlier record: " + e.getMessage(), e);
@@ -265,6 +267,15 @@ final class Session {
 			return null;
 		}
 		return e;
+	}
+
+	/** Reports a named producer's refused record, and stops, because a later one would move the name past it. */
+	private WeirException stopAt(WeirException.Refused refusal) {
+		String why = "the producer has stopped at a refused record: " + refusal.text();
+		ending = Ending.STOPPED;
+		pipeline.stop(() -> new WeirException.Closed(why));
+		settle(Outcome.of(refusal));
+		return new WeirException.Closed(why);
 	}
 
 	private static WeirException unwritten() {

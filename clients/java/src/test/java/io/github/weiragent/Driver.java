@@ -31,6 +31,7 @@ final class Driver {
 	private final List<String> outcomes = new ArrayList<>();
 	private Client client;
 	private Producer producer;
+	private Duration timeout;
 	private int events;
 
 	private Driver(boolean log4j) {
@@ -60,8 +61,10 @@ final class Driver {
 			case "push" -> {
 				return push(words[1]);
 			}
-			case "producer", "simple" ->
-				producer = new Producer(new Producer.Options().timeout(Duration.ofMillis(Long.parseLong(words[1]))));
+			case "producer", "simple" -> {
+				timeout = Duration.ofMillis(Long.parseLong(words[1]));
+				producer = new Producer(new Producer.Options().timeout(timeout));
+			}
 			case "handler" ->
 				producer = new Producer(new Producer.Options().backoff(Duration.ofHours(1), Duration.ofHours(1)));
 			case "call" -> {
@@ -74,7 +77,7 @@ final class Driver {
 			case "check", "close" -> {
 				return finish(words[0].equals("close"));
 			}
-			case "exit-hook" -> {}
+			case "exit-hook", "nudge" -> {}
 			case "position" -> {
 				return position(words[1]);
 			}
@@ -88,6 +91,8 @@ final class Driver {
 					producer.send(words[1].getBytes(UTF_8), o -> outcomes.add(words[1] + "=" + name(o.state())));
 				} catch (WeirException.Fenced e) {
 					return e.mayBeStored() ? "maybe stored" : "fenced";
+				} catch (WeirException.Closed e) {
+					return "stopped";
 				}
 			}
 			case "flush" -> {
@@ -135,8 +140,8 @@ final class Driver {
 		try {
 			if (close) {
 				producer.close();
-			} else {
-				producer.flush(Duration.ofHours(1));
+			} else if (!producer.flush(timeout)) {
+				return "failed";
 			}
 			return "ok";
 		} catch (UncheckedIOException e) {

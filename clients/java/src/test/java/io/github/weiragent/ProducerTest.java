@@ -306,7 +306,7 @@ class ProducerTest {
 		Pipeline pipeline = new Pipeline(10, 1000, () -> {});
 		try (FakeServer server = new FakeServer(handler); Selector selector = Selector.open()) {
 			Address address = new Address(server.path, null, null);
-			Session session = new Session(new Connection(address, selector), pipeline, new Resender(false, 0),
+			Session session = new Session(new Connection(address, selector), pipeline, new Resender(false),
 					WATCHDOG.toNanos());
 			FakeServer.await(sent);
 			pipeline.add(new Pipeline.Entry(Requests.push(MessageType.PUSH, payload(0), Durability.DURABLE),

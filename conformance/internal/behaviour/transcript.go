@@ -1,0 +1,50 @@
+package behaviour
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+)
+
+// transcript collects a driver's standard error, and may be read while the driver runs.
+type transcript struct {
+	mu    sync.Mutex
+	text  strings.Builder
+	grown chan struct{} // set by await; closed at the next write
+}
+
+func (t *transcript) Write(p []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.grown != nil {
+		close(t.grown)
+		t.grown = nil
+	}
+	return t.text.Write(p)
+}
+
+func (t *transcript) String() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.text.String()
+}
+
+// await waits until the transcript contains text.
+func (t *transcript) await(ctx context.Context, text string) error {
+	for {
+		grown := make(chan struct{})
+		t.mu.Lock()
+		found := strings.Contains(t.text.String(), text)
+		t.grown = grown
+		t.mu.Unlock()
+		if found {
+			return nil
+		}
+		select {
+		case <-grown:
+		case <-ctx.Done():
+			return errors.New("the driver did not say so")
+		}
+	}
+}
