@@ -92,9 +92,11 @@ func renameError(s *sinkplan.Sink, err error) error {
 	return fmt.Errorf("rename sink %s to %s: %w; check the disk, and start again", s.Was, s.Name, err)
 }
 
-// storeRoster only logs a failure, because weir must start on a full disk.
+// storeRoster only logs a failure, because weir must start on a full disk. compactQueues tries again.
 func (e *Engine) storeRoster(roster sinkplan.Roster) {
-	if err := roster.Store(e.data); err != nil {
+	err := roster.Store(e.data)
+	e.rosterIsUnstored.Store(err != nil)
+	if err != nil {
 		e.opts.Log.Warn("cannot store the sinks' targets; the next start may not recognize a renamed sink", "error", err)
 	}
 }

@@ -86,6 +86,8 @@ type Engine struct {
 
 	changingRoster sync.Mutex      // held while the roster is stored
 	latestRoster   sinkplan.Roster // guarded by changingRoster
+	// rosterIsUnstored is true after a failure to store latestRoster.
+	rosterIsUnstored atomic.Bool
 
 	rereading sync.Mutex // held while a DLQ is read again
 	// locked has the DLQs that need missing keys, by their sinks, while they wait. Open owns it, and then awaitKeys.

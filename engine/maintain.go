@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,10 +45,13 @@ func (e *Engine) maintain(ctx context.Context, own turn.Turn) {
 }
 
 // compactQueues frees the space of delivered records after a failure. A DLQ does that with each change, but there may
-// be no further change. It also finds the records that a DLQ has lost.
+// be no further change. It also finds the records that a DLQ has lost, and stores the roster if that has failed.
 func (e *Engine) compactQueues(ctx context.Context, own turn.Turn) {
 	reported := map[string]int64{}
 	for own.Sleep(ctx, beat.Delay(0)) {
+		if e.rosterIsUnstored.Load() {
+			e.changeRoster(slices.Clone)
+		}
 		for _, q := range e.Queues() {
 			if err := q.Letters.Compact(ctx); err != nil && ctx.Err() == nil {
 				e.opts.Log.Warn("cannot free or reserve space in the dead-letter queue; retrying", "sink", q.Name,

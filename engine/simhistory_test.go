@@ -95,6 +95,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"damage at the end of a retired segment":               33942431,
 		"damage at the end of a segment without its footer":    1002446,
 		"a sink loses only unused numbers while a key is gone": 9000193,
+		"the cursor of a forgotten sink cannot be removed":     9101216,
 		"a dead letter that needs a missing key":               33943373,
 		"damage to the DLQ after earlier damage":               1001719,
 		"finished records in a segment that is unread":         1002040,

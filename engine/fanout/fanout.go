@@ -71,6 +71,14 @@ type Group struct {
 	stop    chan struct{} // closed when Close starts; only Close stores cursors after that
 	closed  chan struct{} // closed just before the files are closed
 	wg      sync.WaitGroup
+
+	mu        sync.Mutex
+	unremoved []cursorName // the files whose removal has failed
+}
+
+type cursorName struct {
+	shard int
+	name  string
 }
 
 // Open loads each consumer's position in the log. Close the group before the log.
@@ -90,6 +98,9 @@ func (g *Group) openShard(log *wab.Shard) *shard {
 	for _, name := range g.opts.Names {
 		c := &Consumer{group: g, shard: s, name: name, fileLock: make(chan struct{}, 1), file: g.file(s.number, name)}
 		stored, err := c.file.Load()
+		if err != nil { // the next save replaces the file, with the counts of losses in its note
+			stored, err = c.file.Load()
+		}
 		g.failed(name, s.number, err)
 		join := oldest
 		if g.opts.JoinAt != nil {
@@ -141,10 +152,28 @@ func (g *Group) Remove(name string) {
 	}
 }
 
-// removeFile syncs the removal, because a cursor that came back would claim all later records.
+// removeFile syncs the removal, and has it repeated after a failure, because a cursor that came back would claim all
+// later records.
 func (g *Group) removeFile(shard int, name string) {
 	err := vfs.RemoveAny(g.opts.FS, g.file(shard, name).Name)
-	g.failed(name, shard, errors.Join(err, g.opts.FS.SyncDir(segfile.ShardDir(shard))))
+	if err = errors.Join(err, g.opts.FS.SyncDir(segfile.ShardDir(shard))); err == nil {
+		return
+	}
+	g.failed(name, shard, err)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.unremoved = append(g.unremoved, cursorName{shard, name})
+	g.signal()
+}
+
+func (g *Group) repeatRemovals() {
+	g.mu.Lock()
+	unremoved := g.unremoved
+	g.unremoved = nil
+	g.mu.Unlock()
+	for _, c := range unremoved {
+		g.removeFile(c.shard, c.name)
+	}
 }
 
 // file returns the cursor file of a consumer.
@@ -178,6 +207,7 @@ func (g *Group) run(own turn.Turn) {
 		if g.store() != nil {
 			g.signal()
 		}
+		g.repeatRemovals()
 		t.Reset(storeInterval)
 		if !own.Await(g.stop, nil, t.C) {
 			return

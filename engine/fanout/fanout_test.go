@@ -232,7 +232,7 @@ func TestUnreadableCursorLosesNoRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	faults := vfstest.NewInjector(disk)
-	faults.Add(vfstest.Fault{Kinds: vfstest.ReadAt, Name: "shard_00/cursor.fast", Err: syscall.EIO},
+	faults.Add(vfstest.Fault{Kinds: vfstest.ReadAt, Name: "shard_00/cursor.fast", Err: syscall.EIO, Sticky: true},
 		vfstest.Fault{Kinds: vfstest.ReadDir, Err: syscall.EIO})
 	failed := 0
 	group := Open(Options{
@@ -242,6 +242,7 @@ func TestUnreadableCursorLosesNoRecords(t *testing.T) {
 	if got := group.Consumers("fast")[0].Stats().BacklogRecords; got != 20 || failed != 2 {
 		t.Errorf("%d records and %d failures, want 20 and 2", got, failed)
 	}
+	faults.Clear()
 	r = &run{t, log, group, led}
 	r.drainAndCheck("fast", "slow")
 	r.close()
