@@ -22,21 +22,6 @@ func mountVolume(t *testing.T, mebibytes int) string {
 	return volume
 }
 
-// fillVolume takes all free space with a new file.
-func fillVolume(t *testing.T, path string) {
-	file, err := os.Create(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer file.Close()
-	var size int64
-	for step := int64(16 << 20); step >= 4096; step /= 4 {
-		for syscall.Fallocate(int(file.Fd()), 0, size, step) == nil {
-			size += step
-		}
-	}
-}
-
 // The default limit of the log is a share of the volume, which a spill must neither lower nor use up.
 func TestASpillLeavesTheLogItsSpace(t *testing.T) {
 	t.Parallel()
