@@ -91,7 +91,7 @@ static const char *position(weir_producer *p, const char *name) {
 int main(int argc, char **argv) {
 	static void *tags[WINDOW];
 	static uint8_t buffer[64 << 10];
-	static char line[512], reported[64 << 10];
+	static char line[4096], reported[64 << 10];
 	static weir_client c;
 	static weir_producer p;
 	weir_producer_options o = {

@@ -40,6 +40,17 @@ class Driver:
             return error.state.value
         return "acked"
 
+    def tracked(self, texts):
+        def push(text):
+            try:
+                result(self.the_client.push_tracked(text))
+            except weir.WeirError as error:
+                return f"{text}={error.state.value}"
+            return f"{text}=acked"
+
+        with concurrent.futures.ThreadPoolExecutor(texts.count(",") + 1) as pool:
+            return " ".join(pool.map(push, texts.split(",")))
+
     def fork(self, text):
         if AIO:
             return "skip"

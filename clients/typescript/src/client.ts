@@ -1,11 +1,12 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ConnectionOptions } from "node:tls";
-import { Durability, type Coordinate } from "./codec.js";
+import { Durability, MessageType, type Coordinate, type RequestType } from "./codec.js";
 import { Connection, DEFAULT_TIMEOUT_MS, polled, socketPath, type Receiver } from "./connection.js";
 import { ClosedError, ProtocolError, TimedOutError, TransientError, type WeirError } from "./errors.js";
 import * as exchange from "./exchange.js";
 import { bytesOf, ReplyBuffer, type Payload, type Request } from "./exchange.js";
 import { Mutex } from "./mutex.js";
+import { Round } from "./round.js";
 
 const RETRY_MS = 20;
 /** The errors of a connect while the daemon restarts. */
@@ -41,8 +42,8 @@ export interface ClientOptions {
 
 /**
  * Sends one frame at a time over a single connection. It connects on demand, and keeps trying while
- * the daemon restarts. Concurrent calls are serialized. It keeps the process alive until it is closed.
- * A string is sent as UTF-8.
+ * the daemon restarts. Calls take turns, except that concurrent tracked pushes are sent together, and share a
+ * sync. It keeps the process alive until it is closed. A string is sent as UTF-8.
  *
  * A failed call rejects with a RefusedError, TransientError, UnknownOutcomeError or ClosedError.
  */
@@ -52,6 +53,7 @@ export class Client {
   readonly #timeoutMs: number;
   readonly #mutex = new Mutex();
   #link: Link | undefined;
+  #round: Round | undefined; // of the latest call, if that is a tracked push
   #closed = false;
   #patient = true; // retry connecting
   #connections = 0;
@@ -92,7 +94,21 @@ export class Client {
     durability: Durability = Durability.Durable,
     options?: CallOptions,
   ): Promise<Coordinate> {
-    return this.#call(exchange.pushTracked(bytesOf(payload), durability), options?.signal);
+    const request = exchange.pushTracked(bytesOf(payload), durability);
+    const deadline = performance.now() + this.#timeoutMs;
+    for (let again = false; ; again = true) {
+      options?.signal?.throwIfAborted();
+      // A round has the deadline of its first call. That of a repeated call may be earlier, so it joins no other.
+      const joined = !again && this.#round?.takes(request) === true ? this.#round : undefined;
+      const round = joined ?? (this.#round = new Round());
+      const result = round.join(request, options?.signal);
+      if (joined === undefined) {
+        this.#withLink((link) => link.exchangeRound(round, deadline), deadline, round.signal)
+          .catch((error: unknown) => round.fail(error));
+      }
+      const at = await result;
+      if (at !== undefined) return at;
+    }
   }
 
   /**
@@ -118,15 +134,22 @@ export class Client {
   /** Waits for any call in progress, then closes. Later calls reject with a ClosedError. */
   async close(): Promise<void> {
     this.#closed = true;
+    this.#round = undefined;
     await this.#mutex.acquire();
     this.#drop();
     this.#mutex.release();
   }
 
-  async #call<T>(request: Request<T>, signal: AbortSignal | undefined): Promise<T> {
-    signal?.throwIfAborted();
+  #call<T>(request: Request<T>, signal: AbortSignal | undefined): Promise<T> {
     const deadline = performance.now() + this.#timeoutMs;
-    if (!(await this.#mutex.acquire(this.#timeoutMs, signal))) {
+    this.#round = undefined; // a later tracked push must not overtake this call
+    return this.#withLink((link) => link.exchange(request, deadline, signal), deadline, signal);
+  }
+
+  /** Waits for the turn, connects if necessary, and calls use. */
+  async #withLink<T>(use: (link: Link) => Promise<T>, deadline: number, signal: AbortSignal | undefined): Promise<T> {
+    signal?.throwIfAborted();
+    if (!(await this.#mutex.acquire(deadline - performance.now(), signal))) {
       signal?.throwIfAborted();
       throw new TransientError("timed out waiting for other calls; nothing was sent");
     }
@@ -135,7 +158,7 @@ export class Client {
       if (this.#link !== undefined) await polled();
       if (this.#link === undefined || this.#link.dead) this.#link = await this.#connect(deadline, signal);
       signal?.throwIfAborted();
-      return await this.#link.exchange(request, deadline - performance.now(), signal);
+      return await use(this.#link);
     } catch (error) {
       if (!(error instanceof TransientError)) this.#drop();
       signal?.throwIfAborted();
@@ -170,12 +193,17 @@ export class Client {
   }
 }
 
-/** A connection with one frame in flight. Close it after any error except TransientError. */
+/** The payload of a reply, or why there is none. */
+type Answer = Uint8Array | WeirError;
+
+/** A connection with one frame or round in flight. Close it after any error except TransientError. */
 class Link implements Receiver {
   readonly #connection: Connection;
   readonly #replies = new ReplyBuffer();
-  #request: Request<unknown> | undefined;
-  #settle: ((answer: Uint8Array | WeirError) => void) | undefined;
+  #sent: RequestType = MessageType.Push;
+  #unanswered = 0; // frames in flight
+  #answers: Answer[] = [];
+  #settle: (() => void) | undefined;
   /** Whether the connection closed or received unsolicited data. */
   dead = false;
 
@@ -185,22 +213,47 @@ class Link implements Receiver {
   }
 
   /** Sends the request and resolves with the parsed reply. */
-  async exchange<T>(request: Request<T>, timeoutMs: number, signal?: AbortSignal): Promise<T> {
-    const answer = await new Promise<Uint8Array | WeirError>((resolve) => {
-      const giveUp = () => this.#settle?.(new TimedOutError());
-      const timer = setTimeout(giveUp, timeoutMs);
+  async exchange<T>(request: Request<T>, deadline: number, signal?: AbortSignal): Promise<T> {
+    const [answer] = await this.#ask([request.frame], request.sent, deadline, signal);
+    return parse(request, answer!);
+  }
+
+  /** Sends the frames of a round, and gives its calls their results. */
+  async exchangeRound(round: Round, deadline: number): Promise<void> {
+    if (round.awaited === undefined) return;
+    for (const answer of await this.#ask(round.depart(), MessageType.PushTracked, deadline, round.signal)) {
+      try {
+        round.resolve(parse(round.awaited, answer));
+      } catch (error) {
+        round.reject(error);
+      }
+    }
+  }
+
+  /** Writes frames, and resolves with their answers, up to the first error that ends the connection. */
+  #ask(frames: Buffer[], sent: RequestType, deadline: number, signal?: AbortSignal): Promise<Answer[]> {
+    return new Promise((resolve) => {
+      const giveUp = () => this.#answer(new TimedOutError());
+      const timer = setTimeout(giveUp, deadline - performance.now());
       signal?.addEventListener("abort", giveUp);
-      this.#request = request;
-      this.#settle = (result) => {
+      const bytes = frames.length === 1 ? frames[0]! : Buffer.concat(frames);
+      this.#sent = sent;
+      this.#unanswered = frames.length;
+      this.#settle = () => {
         clearTimeout(timer);
         signal?.removeEventListener("abort", giveUp);
-        this.#request = this.#settle = undefined;
-        resolve(result);
+        resolve(this.#answers.splice(0));
       };
-      this.#connection.write(request.frame);
+      this.#connection.write(bytes);
     });
-    if (answer instanceof Error) throw answer;
-    return request.parse(answer);
+  }
+
+  #answer(answer: Answer): void {
+    if (this.#unanswered === 0) return;
+    this.#answers.push(answer);
+    const broken = answer instanceof Error && !(answer instanceof TransientError);
+    this.#unanswered = broken ? 0 : this.#unanswered - 1;
+    if (this.#unanswered === 0) this.#settle?.();
   }
 
   close(): void {
@@ -209,31 +262,35 @@ class Link implements Receiver {
   }
 
   received(chunk: Buffer): void {
-    if (this.#request === undefined || this.#settle === undefined) {
-      this.close();
-      return;
-    }
     this.#replies.feed(chunk);
-    let answer: Uint8Array | WeirError | undefined;
-    try {
-      answer = this.#replies.next(this.#request.sent);
-      if (answer !== undefined && this.#connection.unwritten > 0) {
-        answer = new ProtocolError("UnexpectedReply", "the frame was not fully written");
+    while (this.#unanswered > 0) {
+      let answer: Answer | undefined;
+      try {
+        answer = this.#replies.next(this.#sent);
+        // The earlier frames of a round may be answered before the write completes.
+        if (answer !== undefined && this.#unanswered === 1 && this.#connection.unwritten > 0) {
+          answer = new ProtocolError("UnexpectedReply", "the frame was not fully written");
+        }
+      } catch (error) {
+        answer = error as WeirError;
       }
-    } catch (error) {
-      answer = error as WeirError;
+      if (answer === undefined) return;
+      this.#answer(answer);
     }
-    if (answer === undefined) return;
     if (this.#replies.length > 0) this.close(); // unsolicited data
-    this.#settle(answer);
   }
 
   ended(error: WeirError): void {
     this.dead = true;
-    this.#settle?.(error);
+    this.#answer(error);
   }
 
   drained(): void {
-    // There is one frame in flight, so there is nothing more to write.
+    // All frames go into one write, so there is nothing more to write.
   }
+}
+
+function parse<T>(request: Request<T>, answer: Answer): T {
+  if (answer instanceof Error) throw answer;
+  return request.parse(answer);
 }

@@ -58,6 +58,10 @@ function call(ms: string, text: string): Promise<string> {
 const commands: Record<string, (a: string, b: string) => unknown> = {
   client: (ms) => void (client = new Client({ timeoutMs: Number(ms) })),
   push: (text) => client!.push(text).then(() => "acked", (error: WeirError) => error.state),
+  async tracked(texts) {
+    const state = (text: string) => client!.pushTracked(text).then(() => "acked", (error: WeirError) => error.state);
+    return (await Promise.all(texts.split(",").map(async (text) => `${text}=${await state(text)}`))).join(" ");
+  },
   producer: (ms) => void (producer = new Producer({ timeoutMs: Number(ms) })),
   simple: (ms) => void (producer = new Producer({ timeoutMs: Number(ms) })),
   handler(ms) {

@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/ingest/frame"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // slowDelay is longer than the 100 ms that a log call waits for room by default.
 const slowDelay = 120 * time.Millisecond
 
-// daemon is the scripted daemon. It knows every request but PushTracked.
+// daemon is the scripted daemon.
 type daemon struct {
 	path     string
 	released chan struct{} // closed to send the reply to "late"
@@ -154,7 +155,7 @@ func readRequest(in io.Reader) (request, error) {
 	switch {
 	case err != nil, h.Type == frame.HealthCheck:
 		return r, err
-	case h.Type == frame.Push:
+	case h.Type == frame.Push, h.Type == frame.PushTracked:
 		r.records = []string{string(payload)}
 		return r, nil
 	case h.Type == frame.PushNumbered:
@@ -238,6 +239,10 @@ func (d *daemon) answerLocked(r request) (reply []byte, stored []string, open bo
 		return frame.AppendProgress(nil, frame.Stored, r.First+uint64(len(records))), nil, true
 	case t == frame.Push:
 		reply = frame.AppendAck(nil)
+	case t == frame.PushTracked:
+		at := record.Coordinate{Segment: "segment", Index: uint64(len(d.stored) + 1)}
+		at.ID = record.ComputeID(at.Segment, at.Index, []byte(records[0]))
+		reply = frame.AppendAckTracked(nil, at)
 	case t == frame.PushNumbered:
 		reply, records = d.writers.push(r.Numbering, records)
 	default:

@@ -8,6 +8,7 @@
 //	client MS        create a client with that timeout
 //	producer MS      the same for a producer
 //	push TEXT        push a record, and answer its STATE
+//	tracked A,B,...  push these records as tracked, each from its own thread or task, and answer "A=STATE B=STATE ..."
 //	fork TEXT        the same in a forked child
 //	resume NAME N    name the producer, with at least N, and answer the number or "refused"; after other
 //	                 errors, ask again
@@ -46,6 +47,7 @@
 package behaviour
 
 import (
+	"strconv"
 	"strings"
 
 	"github.com/weir-agent/weir/ingest/frame"
@@ -96,6 +98,15 @@ const (
 	tooOld = "does not support numbered pushes"
 )
 
+// tracked returns a step that pushes the numbers up to count as tracked records, all of which must be acked.
+func tracked(count int) string {
+	records := make([]string, count)
+	for i := range records {
+		records[i] = strconv.Itoa(i + 1)
+	}
+	return "tracked " + strings.Join(records, ",") + " -> " + strings.Join(records, "=acked ") + "=acked"
+}
+
 func scenarios() []scenario {
 	longest := strings.Repeat("p", frame.MaxPositionBytes)
 	return []scenario{
@@ -110,6 +121,14 @@ func scenarios() []scenario {
 		{"client/late-daemon", "stop; " + client + "push a &; outage; -> acked"},
 		{"client/no-daemon", "stop; client 200; push a -> unknown"},
 		{"client/no-retry", "env WEIR_CONNECT_RETRY=0; stop; client 600000; push a -> unknown"},
+		{"client/tracked-shares-commits", client + "slow; " + tracked(30) + "; commits-below 20"},
+		{"client/tracked-many", client + "slow; " + tracked(300)},
+		// The calls gather while the daemon is down.
+		{"client/tracked-replies", "stop; " + client + "tracked a,nack,b,refuse,c,d &; outage; " +
+			"-> a=acked nack=unknown b=acked refuse=refused c=acked d=acked"},
+		{"client/tracked-hang-up", "stop; " + client + "tracked a,hangup,b &; outage; " +
+			"-> a=acked|a=unknown hangup=unknown b=acked|b=unknown; tracked c -> c=acked"},
+		{"client/tracked-no-daemon", "stop; client 200; tracked a,b,c -> a=unknown b=unknown c=unknown"},
 
 		{"producer/order", producer + "send a; send b; send c; flush -> a=acked b=acked c=acked; holds a b c"},
 		{"producer/nack", producer + "send nack; flush -> nack=acked; send a; flush -> a=acked; holds nack a"},

@@ -74,6 +74,8 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 		d.client = weir.New(weir.Options{Timeout: millis(a)})
 	case "push":
 		return name(weir.StateOf(d.client.Push(ctx, weir.Durable, []byte(a)))), nil
+	case "tracked":
+		return d.tracked(ctx, strings.Split(a, ",")), nil
 	case "producer", "simple":
 		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a)})
 	case "handler":
@@ -138,6 +140,19 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 		return "skip", nil
 	}
 	return "ok", nil
+}
+
+func (d *driver) tracked(ctx context.Context, texts []string) string {
+	states := make([]string, len(texts))
+	var wg sync.WaitGroup
+	for i, text := range texts {
+		wg.Go(func() {
+			_, err := d.client.PushTracked(ctx, weir.Durable, []byte(text))
+			states[i] = text + "=" + name(weir.StateOf(err))
+		})
+	}
+	wg.Wait()
+	return strings.Join(states, " ")
 }
 
 func (d *driver) call(ctx context.Context, timeout time.Duration, text string) string {

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import socket
 import ssl
 import time
 
 from . import _poll
-from .errors import ProtocolError, RefusedError, TimedOutError, UnknownOutcomeError, UnknownReasonError
+from .errors import ProtocolError, RefusedError, TimedOutError, UnknownOutcomeError, UnknownReasonError, WeirError
 from ._exchange import ReplyBuffer, Request, T, connect
+from ._round import Round
 
 READ_BYTES = 64 << 10  # per read
 # Suppress SIGPIPE, even in programs that restore its default handler.
@@ -17,7 +19,7 @@ SEND_FLAGS = getattr(socket, "MSG_NOSIGNAL", 0)
 
 
 class Link:
-    """A connection with one frame in flight. Close it after any error except TransientError."""
+    """A connection with one frame or round in flight. Close it after any error except TransientError."""
 
     def __init__(self, path: str, ssl_context: ssl.SSLContext | None = None) -> None:
         self._sock = connect(path, ssl_context)
@@ -48,6 +50,18 @@ class Link:
             raise UnknownOutcomeError("write: %s" % err) from err
         return request.parse(self._read(request, deadline))
 
+    def exchange_round(self, round_: Round, deadline: float) -> None:
+        """Send the frames of a round, and give its calls their results."""
+        with contextlib.suppress(OSError):  # if the daemon has refused a frame, its replies are still readable
+            self._write(round_.depart(), deadline)
+        while (request := round_.awaited()) is not None:
+            try:
+                at = request.parse(self._read(request, deadline))
+            except WeirError as error:
+                round_.settle(error)
+            else:
+                round_.settle(at)
+
     def _raise_if_refused(self, request: Request[T], deadline: float) -> None:
         # The daemon may have rejected the header and closed the connection. If so, its Nack is
         # still readable. No other reply is valid for a partly written frame.
@@ -67,7 +81,7 @@ class Link:
                 _wait(self._writable, deadline)
 
     def _read(self, request: Request[T], deadline: float) -> bytes:
-        while True:
+        while (payload := self._replies.next(request.sent)) is None:
             _wait(self._readable, deadline)
             try:
                 chunk = self._sock.recv(READ_BYTES)
@@ -78,9 +92,7 @@ class Link:
             if not chunk:
                 raise UnknownOutcomeError("the daemon closed the connection")
             self._replies.feed(chunk)
-            payload = self._replies.next(request.sent)
-            if payload is not None:
-                return payload
+        return payload
 
 
 def _wait(poller: _poll.Poller, deadline: float) -> None:

@@ -11,12 +11,14 @@ import socket
 import ssl
 import threading
 import time
+from collections.abc import Awaitable
 from types import TracebackType
 from typing import Callable, List, Optional, Sequence, Type
 
 from . import _exit, _poll, codec, _exchange, tls
 from ._failures import Failures
 from ._pushes import RECONNECT_SECONDS, Push, seconds_of
+from ._round import Call, Round, outcome_of
 from ._timeouts import Timeouts, finish
 from ._watcher import Watcher
 from ._writer import POSITION, ask_again_after, complain
@@ -69,7 +71,7 @@ def _discard(pending: asyncio.Future[socket.socket]) -> None:
 
 
 class _Link:
-    """A connection with one frame in flight. Close it after any error except TransientError."""
+    """A connection with one frame or round in flight. Close it after any error except TransientError."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
@@ -107,8 +109,20 @@ class _Link:
             raise UnknownOutcomeError("write: %s" % err) from err
         return request.parse(await self._read(request))
 
+    async def exchange_round(self, round_: Round) -> None:
+        """Send the frames of a round, and give its calls their results."""
+        with contextlib.suppress(OSError):  # if the daemon has refused a frame, its replies are still readable
+            await self._loop.sock_sendall(self._sock, round_.depart())
+        while (request := round_.awaited()) is not None:
+            try:
+                at = request.parse(await self._read(request))
+            except WeirError as error:
+                round_.settle(error)
+            else:
+                round_.settle(at)
+
     async def _read(self, request: Request[T]) -> bytes:
-        while True:
+        while (payload := self._replies.next(request.sent)) is None:
             try:
                 chunk = await self._loop.sock_recv(self._sock, READ_BYTES)
             except OSError as err:
@@ -116,15 +130,35 @@ class _Link:
             if not chunk:
                 raise UnknownOutcomeError("the daemon closed the connection")
             self._replies.feed(chunk)
-            payload = self._replies.next(request.sent)
-            if payload is not None:
-                return payload
+        return payload
+
+
+class _Gathering:
+    """A round, which has its own task, so that canceling one of its calls does not fail the others."""
+
+    def __init__(self, round_: Round, task: asyncio.Task[None]) -> None:
+        self.round = round_
+        self.task = task
+        self.callers = 0
+
+    async def wait(self, call: Call, deadline: float) -> None:
+        """Wait for the end of the round, which is canceled if no caller is left."""
+        self.callers += 1
+        try:
+            await asyncio.wait([self.task], timeout=max(0.0, deadline - time.monotonic()))
+        finally:
+            self.callers -= 1
+            if not self.task.done():
+                call.result = call.result or self.round.leave(call)
+                if not self.callers:
+                    self.round.end(None)
+                    self.task.cancel()
 
 
 class AsyncClient:
-    """The asyncio version of Client. Concurrent calls are serialized.
+    """The asyncio version of Client. Calls take turns, except that concurrent tracked pushes share a sync.
 
-    Canceling a call drops the connection and leaves its record UNKNOWN.
+    Canceling a call leaves its record UNKNOWN.
     """
 
     def __init__(
@@ -140,6 +174,7 @@ class AsyncClient:
         self._lock: Optional[asyncio.Lock] = None  # created lazily, in the running loop
         self._owner: object = None  # the process and the loop of _lock and _link
         self._link: Optional[_Link] = None
+        self._gathering: _Gathering | None = None  # the round of the latest call, if that is a tracked push
         self._closed = False
 
     async def push(self, payload: Payload, durability: Durability = Durability.DURABLE) -> None:
@@ -148,7 +183,26 @@ class AsyncClient:
 
     async def push_tracked(self, payload: Payload, durability: Durability = Durability.DURABLE) -> Coordinate:
         """See Client.push_tracked."""
-        return await self._call(_exchange.push_tracked(payload, durability))
+        call = Call(_exchange.push_tracked(payload, durability))
+        deadline = time.monotonic() + self._timeout
+        self._own_lock()
+        while call.result is None:
+            if self._gathering is None or not self._gathering.round.join(call):
+                round_ = Round(call)
+                self._gathering = _Gathering(round_, asyncio.create_task(self._run_round(round_, call, deadline)))
+            await self._gathering.wait(call, deadline)
+        return outcome_of(call.result)
+
+    async def _run_round(self, round_: Round, first: Call, deadline: float) -> None:
+        """Send a call, and those that join it while it waits for its turn."""
+        failure = None
+        try:
+            await self._with_link(lambda link: link.exchange_round(round_), deadline)
+        except WeirError as error:
+            failure = error
+        finally:
+            round_.end(failure)
+        first.result = first.result or failure
 
     async def push_batch(
         self, payloads: Sequence[Payload], durability: Durability = Durability.DURABLE
@@ -181,11 +235,15 @@ class AsyncClient:
         owner = (os.getpid(), asyncio.get_running_loop())
         if self._lock is None or self._owner != owner:
             self._drop()
-            self._lock, self._owner = asyncio.Lock(), owner
+            self._lock, self._owner, self._gathering = asyncio.Lock(), owner, None
         return self._lock
 
     async def _call(self, request: Request[T]) -> T:
-        deadline = time.monotonic() + self._timeout
+        self._gathering = None  # a later tracked push must not overtake this call
+        return await self._with_link(lambda link: link.exchange(request), time.monotonic() + self._timeout)
+
+    async def _with_link(self, use: Callable[[_Link], Awaitable[T]], deadline: float) -> T:
+        """Wait for the turn, connect if necessary, and call use."""
         expired: WeirError = TransientError("timed out waiting for other calls; nothing was sent")
 
         async def run(lock: asyncio.Lock) -> T:
@@ -204,7 +262,7 @@ class AsyncClient:
                 expired = TimedOutError("timed out waiting for a reply")
                 link, self._link = self._link, None  # it returns only after its reply
                 try:
-                    result = await link.exchange(request)
+                    result = await use(link)
                     self._link = link
                     return result
                 except TransientError:
@@ -215,7 +273,7 @@ class AsyncClient:
                         link.close()
 
         try:
-            return await asyncio.wait_for(run(self._own_lock()), self._timeout)
+            return await asyncio.wait_for(run(self._own_lock()), deadline - time.monotonic())
         except asyncio.TimeoutError:
             raise expired from None
 

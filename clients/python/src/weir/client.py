@@ -7,13 +7,23 @@ import ssl
 import threading
 import time
 from types import TracebackType
-from typing import Any, List, Optional, Sequence, Type
+from typing import Any, Callable, List, Optional, Sequence, Type
 
 from . import _exchange
 from .codec import Coordinate, Durability
-from .errors import ClosedError, ConnectError, TransientError
+from .errors import ClosedError, ConnectError, TransientError, WeirError
 from ._exchange import DEFAULT_TIMEOUT_SECONDS, Payload, Request, T
 from ._link import Link
+from ._round import Call, Round, outcome_of
+
+
+class _Gathering:
+    """A round, which the thread of its first call runs."""
+
+    def __init__(self, first: Call) -> None:
+        self.round = Round(first)
+        self.thread = threading.get_ident()
+        self.ended = threading.Event()
 
 
 class _Slot:
@@ -27,6 +37,7 @@ class _Slot:
         self.owner = (os.getpid(), threading.Lock)
         self.lock: Any = threading.RLock()  # the stubs omit _is_owned
         self.link: Optional[Link] = None  # only while it has no request in flight
+        self.gathering: _Gathering | None = None  # the latest round of tracked pushes
 
     def drop(self) -> None:
         link, self.link = self.link, None
@@ -38,7 +49,8 @@ class Client:
     """Sends one frame at a time. Connects on demand, and keeps trying while the daemon restarts.
 
     path is the daemon's socket; it defaults to WEIR_SOCKET, or else weir-data/weir.sock. timeout
-    bounds each call, in seconds. The client is thread-safe; calls are serialized.
+    bounds each call, in seconds. The client is thread-safe. Calls take turns, except that concurrent tracked
+    pushes are sent together, and share a sync.
 
     For a path of the form weir+tls://HOST:PORT, ssl_context replaces the WEIR_TLS variables. It must
     hold the client's certificate.
@@ -70,7 +82,32 @@ class Client:
 
         Raises RefusedError with UNKNOWN_MESSAGE if the daemon does not support tracked pushes.
         """
-        return self._call(_exchange.push_tracked(payload, durability))
+        call = Call(_exchange.push_tracked(payload, durability))
+        deadline = time.monotonic() + self._timeout
+        slot = self._own_slot()
+        while call.result is None:
+            other = slot.gathering
+            # A signal handler must not wait for the thread that it has interrupted.
+            may_wait = other is not None and other.thread != threading.get_ident() and not slot.lock._is_owned()
+            if other is None or not may_wait or not other.round.join(call):
+                self._run_round(slot, call, deadline)
+            elif not other.ended.wait(deadline - time.monotonic()):
+                error = other.round.leave(call)
+                call.result = call.result or error
+        return outcome_of(call.result)
+
+    def _run_round(self, slot: _Slot, first: Call, deadline: float) -> None:
+        """Send a call, and those that join it while it waits for its turn."""
+        own, failure = _Gathering(first), None
+        try:
+            slot.gathering = own
+            self._with_link(lambda link: link.exchange_round(own.round, deadline), deadline)
+        except WeirError as error:
+            failure = error
+        finally:
+            own.round.end(failure)
+            own.ended.set()
+        first.result = first.result or failure
 
     def push_batch(self, payloads: Sequence[Payload], durability: Durability = Durability.DURABLE) -> List[bool]:
         """Send 1 to 2048 records in one frame of at most 16 MiB.
@@ -112,14 +149,18 @@ class Client:
 
     def _call(self, request: Request[T]) -> T:
         deadline = time.monotonic() + self._timeout
+        return self._with_link(lambda link: link.exchange(request, deadline), deadline)
+
+    def _with_link(self, use: Callable[[Link], T], deadline: float) -> T:
+        """Wait for the turn, connect if necessary, and call use."""
         slot = self._own_slot()
         if slot.lock._is_owned():  # called from a signal handler
-            return self._exchange(slot, request, deadline)
+            return self._exchange(slot, use, deadline)
         try:
             try:
-                if not slot.lock.acquire(timeout=max(0.0, self._timeout)):
+                if not slot.lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
                     raise TransientError("timed out waiting for other calls; nothing was sent")
-                return self._exchange(slot, request, deadline)
+                return self._exchange(slot, use, deadline)
             finally:
                 if slot.lock._is_owned():
                     slot.lock.release()
@@ -128,7 +169,7 @@ class Client:
                 slot.lock.release()
             raise
 
-    def _exchange(self, slot: _Slot, request: Request[T], deadline: float) -> T:
+    def _exchange(self, slot: _Slot, use: Callable[[Link], T], deadline: float) -> T:
         # The link returns to the slot only after its reply, so no exception can leave it there with
         # a reply outstanding.
         link, slot.link = slot.link, None
@@ -138,7 +179,7 @@ class Client:
                 link = None
             link = link or self._connect(deadline)
             try:
-                result = link.exchange(request, deadline)
+                result = use(link)
             except TransientError:
                 link, slot.link = slot.link, link
                 raise

@@ -12,11 +12,13 @@ import javax.net.ssl.SSLContext;
 
 /**
  * Sends one frame at a time over a single connection, which it opens on demand, and keeps trying to
- * open while the daemon restarts. It is thread-safe; calls are serialized. A successful push means
+ * open while the daemon restarts. It is thread-safe. Calls take turns, except that concurrent tracked pushes
+ * are sent together, and share a sync. A successful push means
  * that weir has stored the record with the requested durability, not that it was delivered.
  *
  * <p>Any error except {@link WeirException.Transient} drops the connection, because a late reply
- * could be matched to the wrong request. Interrupting the thread fails its call.
+ * could be matched to the wrong request. Interrupting the thread fails its call, and can leave the
+ * tracked pushes that were sent with it unknown.
  */
 public final class Client implements AutoCloseable {
 	private static final long RETRY_MILLIS = 20;
@@ -25,6 +27,7 @@ public final class Client implements AutoCloseable {
 	private final ReentrantLock lock = new ReentrantLock();
 	private Selector selector; // guarded by lock
 	private volatile Connection connection; // guarded by lock, except that close may abort it
+	private volatile Round round; // the latest one
 	private volatile boolean closed;
 	private volatile boolean patient = !"0".equals(System.getenv("WEIR_CONNECT_RETRY")); // retry connecting
 	volatile long timeoutNanos;
@@ -93,13 +96,46 @@ public final class Client implements AutoCloseable {
 	 */
 	public Coordinate pushTracked(byte[] payload, Durability durability) throws WeirException {
 		byte[] frame = Requests.push(MessageType.PUSH_TRACKED, payload, durability);
-		return call(MessageType.PUSH_TRACKED, frame, reply -> {
+		Round.Call call = new Round.Call(frame, reply -> {
 			Coordinate at = Codec.decodeCoordinate(reply);
 			if (!at.id().equals(Codec.recordId(at.segment(), at.index(), payload))) {
 				throw new WeirException.BadReply(Verdict.UNEXPECTED_REPLY, "the record id does not match the payload");
 			}
 			return at;
 		});
+		long deadline = System.nanoTime() + timeoutNanos;
+		while (!call.hasResult()) {
+			Round other = round;
+			if (other != null && other.join(call)) {
+				other.await(call, deadline);
+			} else {
+				runRound(call, deadline);
+			}
+		}
+		if (call.error != null) {
+			throw call.error;
+		}
+		return call.coordinate;
+	}
+
+	/** Sends a call, and those that join it while it waits for its turn. */
+	private void runRound(Round.Call first, long deadline) throws WeirException {
+		Round own = new Round(first);
+		round = own;
+		WeirException failure = null;
+		try {
+			withConnection(deadline, c -> {
+				exchangeRound(c, own, deadline);
+				return null;
+			});
+		} catch (WeirException e) {
+			failure = e;
+			if (!first.hasResult()) {
+				throw e;
+			}
+		} finally {
+			own.end(failure);
+		}
 	}
 
 	/** Calls {@link #pushBatch(List, Durability)} with DURABLE. */
@@ -158,12 +194,21 @@ public final class Client implements AutoCloseable {
 	/** Sends a frame and returns the parsed reply. */
 	<T> T call(MessageType sent, byte[] frame, Parser<T> parser) throws WeirException {
 		long deadline = System.nanoTime() + timeoutNanos;
-		acquireLock();
+		return withConnection(deadline, c -> exchange(c, sent, frame, parser, deadline));
+	}
+
+	private interface Use<T> {
+		T of(Connection c) throws WeirException;
+	}
+
+	/** Waits for the turn, connects if necessary, and calls use. */
+	private <T> T withConnection(long deadline, Use<T> use) throws WeirException {
+		acquireLock(deadline);
 		try {
 			Connection c = connected(deadline);
 			boolean reusable = false;
 			try {
-				T result = exchange(c, sent, frame, parser, deadline);
+				T result = use.of(c);
 				reusable = true;
 				return result;
 			} catch (WeirException.Transient e) {
@@ -179,9 +224,9 @@ public final class Client implements AutoCloseable {
 		}
 	}
 
-	private void acquireLock() throws WeirException {
+	private void acquireLock(long deadline) throws WeirException {
 		try {
-			if (!lock.tryLock(timeoutNanos, TimeUnit.NANOSECONDS)) {
+			if (!lock.tryLock(deadline - System.nanoTime(), TimeUnit.NANOSECONDS)) {
 				throw new WeirException.Transient("timed out waiting for other calls; nothing was sent", null);
 			}
 		} catch (InterruptedException e) {
@@ -290,6 +335,30 @@ public final class Client implements AutoCloseable {
 		}
 	}
 
+	/** Sends the frames of a round, and gives its calls their results. */
+	private static void exchangeRound(Connection c, Round round, long deadline) throws WeirException {
+		IOException unwritten = null;
+		try {
+			write(c, round.depart(), deadline);
+		} catch (WeirException e) {
+			throw e;
+		} catch (IOException e) {
+			unwritten = e; // if the daemon has refused a frame, its replies are still readable
+		}
+		for (Round.Call call = round.awaited(); call != null; call = round.awaited()) {
+			try {
+				round.resolve(call.parser.parse(read(c, MessageType.PUSH_TRACKED, deadline)));
+			} catch (DecodeException e) {
+				round.reject(new WeirException.BadReply(e));
+			} catch (WeirException e) {
+				round.reject(e);
+			}
+		}
+		if (unwritten != null) {
+			throw new WeirException.UnknownOutcome("write: " + Connection.describe(unwritten), unwritten);
+		}
+	}
+
 	private static void write(Connection c, byte[] frame, long deadline) throws IOException {
 		for (int at = 0; at < frame.length || c.pending();) {
 			at += c.put(frame, at);
@@ -301,16 +370,17 @@ public final class Client implements AutoCloseable {
 
 	private static byte[] read(Connection c, MessageType sent, long deadline) throws WeirException {
 		try {
-			for (;;) {
+			byte[] payload = c.reply(sent); // it may have arrived with an earlier reply of its round
+			while (payload == null) {
 				if (!c.read()) {
 					throw new WeirException.UnknownOutcome("the daemon closed the connection", null);
 				}
-				byte[] payload = c.reply(sent);
-				if (payload != null) {
-					return payload;
+				payload = c.reply(sent);
+				if (payload == null) {
+					c.await(SelectionKey.OP_READ, remainingNanos(deadline));
 				}
-				c.await(SelectionKey.OP_READ, remainingNanos(deadline));
 			}
+			return payload;
 		} catch (WeirException e) {
 			throw e;
 		} catch (IOException e) {

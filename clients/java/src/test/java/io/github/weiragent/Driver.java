@@ -61,6 +61,9 @@ final class Driver {
 			case "push" -> {
 				return push(words[1]);
 			}
+			case "tracked" -> {
+				return tracked(words[1].split(",", -1));
+			}
 			case "producer", "simple" -> {
 				timeout = Duration.ofMillis(Long.parseLong(words[1]));
 				producer = new Producer(new Producer.Options().timeout(timeout));
@@ -116,6 +119,21 @@ final class Driver {
 			}
 		}
 		return "ok";
+	}
+
+	private String tracked(String[] texts) {
+		List<CompletableFuture<String>> states = new ArrayList<>();
+		for (String text : texts) {
+			states.add(CompletableFuture.supplyAsync(() -> {
+				try {
+					client.pushTracked(text.getBytes(UTF_8));
+					return text + "=acked";
+				} catch (WeirException e) {
+					return text + "=" + name(e.state());
+				}
+			}, task -> new Thread(task).start()));
+		}
+		return String.join(" ", states.stream().map(CompletableFuture::join).toList());
 	}
 
 	private String call(long millis, String text) {
