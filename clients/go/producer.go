@@ -418,7 +418,8 @@ func (p *Producer) countFailure(o Outcome) {
 	p.said = o.Err
 	p.mu.Unlock()
 	if isNew {
-		fmt.Fprintln(os.Stderr, "weir: a record without a callback has failed:", strings.TrimPrefix(o.Err.Error(), "weir: "))
+		why := strings.TrimPrefix(o.Err.Error(), "weir: ")
+		fmt.Fprintln(os.Stderr, "weir: a record without a callback has failed:", why)
 	}
 }
 

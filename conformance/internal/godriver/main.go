@@ -79,7 +79,8 @@ func (d *driver) run(ctx context.Context, command, a, b string) (string, error) 
 	case "producer", "simple":
 		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a)})
 	case "handler":
-		d.producer = weir.NewProducer(weir.ProducerOptions{Timeout: millis(a), MinBackoff: time.Hour, MaxBackoff: time.Hour})
+		opts := weir.ProducerOptions{Timeout: millis(a), MinBackoff: time.Hour, MaxBackoff: time.Hour}
+		d.producer = weir.NewProducer(opts)
 	case "call":
 		return d.call(ctx, millis(a), b), nil
 	case "calls":
