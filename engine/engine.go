@@ -2,6 +2,13 @@
 // account and a drain. The daemon adds sources, reloads and the status. Package spool is the case with one sink.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
+//
+// # Where to look
+//
+//   - wal.go, balance.go, waiting.go, commands.go: what the daemon and a spool may ask of the parts.
+//   - change.go: how a change of sinks is applied.
+//   - space.go: the disk space for spills.
+//   - undelivered.go: whether a record still waits for a sink.
 package engine
 
 import (

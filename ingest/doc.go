@@ -13,4 +13,8 @@
 // buffers, which grow only as a frame's bytes arrive. A frame that exceeds the budget is discarded
 // and gets Nack(InternalError). Optional read-ahead buffers use only the first half of the budget.
 // The log copies records that await their commit, so the same bound applies to it.
+//
+// # Where to look
+//
+//   - budget.go: the memory limit for producers.
 package ingest

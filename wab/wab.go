@@ -8,6 +8,13 @@
 // report of the missing records, and the records around them are still read.
 //
 // README.md has the format, the assumptions about disks and the crash table.
+//
+// # Where to look
+//
+//   - linked.go, housekeeper.go: files that are deleted while they are open.
+//   - retention.go: retained segments.
+//   - merge.go: segments from another data directory.
+//   - erase.go: erasure.
 package wab
 
 import (

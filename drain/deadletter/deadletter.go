@@ -20,6 +20,11 @@
 // The in-memory index uses about 80 bytes per letter. Each letter is charged at least
 // minLetterBytes, so the index needs at most 80 MiB per GiB of Options.MaxBytes. Payloads are read
 // one at a time.
+//
+// # Where to look
+//
+//   - kind.go: the kinds of record in the queue.
+//   - reserve.go: delivery from the queue on a full disk.
 package deadletter
 
 import (

@@ -12,6 +12,11 @@
 // in the store nor known to have left it, is unknown. Nothing here is on the way of an ack.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
+//
+// # Where to look
+//
+//   - undelivered.go: what is undelivered, in the WAL and the dead-letter queue together.
+//   - stored.go: the same without a daemon.
 package account
 
 import (

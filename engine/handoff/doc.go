@@ -37,4 +37,11 @@
 //	adopted          absent    the sink has finished all records, or the dead letters have moved to another backlog
 //	adopted          free      only objects are left that the adopter cannot read
 //	free, adopted    owned     the owner returns and overwrites the lease; the adopter then withdraws its copies
+//
+// # Where to look
+//
+//   - schedule.go, uploads.go: when a record is copied.
+//   - ownbacklog.go, marker.go: which objects a restarted, copied or damaged directory may delete.
+//   - review.go: adopted dead letters.
+//   - names.go, object.go: the names and the format of the objects.
 package handoff

@@ -9,6 +9,11 @@
 // A record is delivered only if the endpoint responds with success after the whole request was
 // sent. A missing or premature response results in Retry. The endpoint may have the records anyway,
 // and can use the key to drop the duplicate.
+//
+// # Where to look
+//
+//   - sign.go: signed requests.
+//   - fields.go: fields in URLs and headers.
 package httpsink
 
 import (

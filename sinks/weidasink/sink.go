@@ -9,6 +9,11 @@
 // Each Deliver call is one attempt. The first Deliver or report of the backlog dials, and package weida
 // redials a lost link. The table in receivers.go chooses the link and the size for each request.
 // Ordered records keep to one receiver (home.go, return.go), and the others are divided by speed (speed.go).
+//
+// # Where to look
+//
+//   - backoff.go, check.go: when an unusable hub is tried again.
+//   - limit.go: what is sent to a full hub or queue.
 package weidasink
 
 import (

@@ -8,6 +8,11 @@
 // A scan has three steps: observe.go gathers facts about the files, decide.go matches streams to files, and
 // apply.go acts on that. Text is skipped only on proof that it is stored. In doubt it is stored again, and
 // Observer.Reread says so.
+//
+// # Where to look
+//
+//   - join.go, held.go: a container's messages, across rotations and restarts.
+//   - deleted.go: when a deleted file is closed.
 package filesource
 
 import (

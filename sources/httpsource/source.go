@@ -10,6 +10,14 @@
 // HTTP/2, it has up to 32 requests and buffers up to 256 KiB of their bodies.
 // Bodies and the records built from them share Options.MemoryBytes. A body is charged as its bytes
 // arrive, not by its Content-Length.
+//
+// # Where to look
+//
+//   - proof.go, unverified.go: which request is dropped when those with unchecked signatures reach the limit on
+//     connections or memory.
+//   - handover_linux.go: when a connection moves to a poller, and back.
+//   - stop.go: what a stop does with each request.
+//   - verify.go: signed requests.
 package httpsource
 
 import (

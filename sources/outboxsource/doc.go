@@ -10,4 +10,11 @@
 // first, so two that are active lose nothing, and do not change the order of first arrivals.
 //
 // The nopostgres build tag excludes the PostgreSQL client; the options then fail their check.
+//
+// # Where to look
+//
+//   - window.go, poll.go: which rows are read next.
+//   - lease.go: which weir relays the table.
+//   - record.go, statements.go: a row's id, and why a delete hits no other row.
+//   - table.go: which tables can be relayed, and the SQL that repairs one.
 package outboxsource

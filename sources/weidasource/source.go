@@ -3,6 +3,10 @@
 // (store.go), once (known.go), and is confirmed or settled only after the sync.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
+//
+// # Where to look
+//
+//   - question.go: the answer to an edge that wants to return to its preferred hub.
 package weidasource
 
 import (

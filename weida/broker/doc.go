@@ -20,4 +20,9 @@
 // it. A confirmed message leaves the queue only when it is settled or the dead-letter queue accepts
 // it. Each attempt is stored before the delivery is sent, so a redelivery is marked as such even
 // after a broker crash.
+//
+// # Where to look
+//
+//   - paging.go: when a message leaves memory.
+//   - handover.go: a planned handover in a cluster.
 package broker

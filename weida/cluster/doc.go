@@ -47,4 +47,12 @@
 // node). ID is a digest of the path. A connector has connector.NAME (Connector), notes.NAME and
 // status.connector.NAME. A queue is ready when its status has the current generation and the phase
 // Ready. The key id holds a random name for the cluster.
+//
+// # Where to look
+//
+//   - proxy.go: permissions, and forwarding producers to a queue's owner.
+//   - relay.go: relaying consumers.
+//   - store.go: fencing the previous owner.
+//   - capacity.go: whether a queue fits.
+//   - lease.go: a planned handover.
 package cluster

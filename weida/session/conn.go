@@ -3,6 +3,11 @@
 // patterns live in higher layers. Package weida re-exports the names that applications need.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
+//
+// # Where to look
+//
+//   - copies.go, transfer.go: messages that share a stream, and those with their own.
+//   - order.go, namespace.go: how a received message reaches its endpoint in order.
 package session
 
 import (

@@ -15,6 +15,11 @@
 //
 // ZeroMQ has no acknowledgements: the messages in transit when a connection ends are lost. docs/weida/zeromq.md is the
 // guide.
+//
+// # Where to look
+//
+//   - link.go: the framing of one connection.
+//   - session.go, socket.go: how messages move between a connection and a socket's queues.
 package zmq
 
 import (

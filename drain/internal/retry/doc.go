@@ -25,4 +25,8 @@
 //     shard has acknowledged it, because earlier records of its key may be only in the log.
 //   - Spilled letters of an ordered lane are sent in order, and the shard waits for them (Blocks).
 //   - One disk job runs at a time. While writes fail, no call starts.
+//
+// # Where to look
+//
+//   - keys.go: the order of each key, for the records in the dead-letter queue.
 package retry

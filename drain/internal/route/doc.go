@@ -15,4 +15,8 @@
 //     from the dead-letter store. All ordering depends on that.
 //   - Memory is bounded. Streams beyond maxStreams share one number, and senders beyond senderGroups share groups.
 //   - A record whose key is missing or unreadable has the zero order.ID, and keeps no order.
+//
+// # Where to look
+//
+//   - senders.go: the order for each edge.
 package route

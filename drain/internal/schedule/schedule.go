@@ -3,6 +3,10 @@
 //
 // Each record has a due time. After a failure that is a growing pause away, and it comes forward when the
 // endpoint accepts another record, because only then does a failure say something about this one.
+//
+// # Where to look
+//
+//   - strikes.go: when a parked record becomes a dead letter.
 package schedule
 
 import (

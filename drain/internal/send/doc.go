@@ -21,4 +21,8 @@
 //     late outcomes are ignored. Too many abandoned calls stop new ones, which bounds the memory.
 //   - Each permit returns to the pace once, at the latest in Loop.Close.
 //   - A stop lets no call start, and ends within Config.StopTimeout, or a tenth of that after Config.Cutoff.
+//
+// # Where to look
+//
+//   - call.go: how a call uses the retry budget, quotas and rate limits.
 package send

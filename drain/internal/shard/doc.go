@@ -59,4 +59,13 @@
 // A probe is a copy. If the sink accepts it, the original is delivered, whether it was unread or ready. The shard
 // acknowledges a record when it becomes delivered, waiting, final, expired or withdrawn. A crash makes every record
 // unread whose acknowledgement is not in the saved cursor.
+//
+// # Where to look
+//
+//   - keyspill.go: how a key's records move from the WAL to the dead-letter queue.
+//   - spillroom.go: how much may be spilled.
+//   - keyturns.go, busykeys.go: fairness between keys.
+//   - freshreader.go, freshturns.go: new records before a backlog.
+//   - coalesce.go: the order for each edge.
+//   - bypass.go: a tenant or signal that waits.
 package shard

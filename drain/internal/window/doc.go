@@ -22,4 +22,8 @@
 //   - Only the first record of a key's queue may be sent, and only if the dead-letter store holds no record that the
 //     key waits for. With order.Prefix, the records directly after it may share its call.
 //   - With an order key, no record is sent after threshold.Holes acknowledged ranges, so the cursor can store all.
+//
+// # Where to look
+//
+//   - keys.go: the order of each key, for the records in the WAL.
 package window

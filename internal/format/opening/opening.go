@@ -1,5 +1,11 @@
 // Package opening is the one place that opens a stored record, between the log and the sinks. What a record is
 // follows from the route that was stored with it, and not from today's configuration.
+//
+// # Where to look
+//
+//   - fields.go: a webhook's headers and event id as fields.
+//   - items.go: an OTLP request as one record for each item.
+//   - memory.go: the memory for conversions.
 package opening
 
 import (

@@ -3,6 +3,7 @@ package layers
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -83,5 +84,31 @@ func TestAFolderOfInternalImportsOnlyEarlierOnes(t *testing.T) {
 	}
 	if got := upwardImports(planted, folders); !slices.Equal(got, planted.Imports[2:]) {
 		t.Errorf("of the imports %v, these are refused: %v", planted.Imports, got)
+	}
+}
+
+// A package's comment lists where to look for a topic.
+func TestTheFilesInPackageCommentsExist(t *testing.T) {
+	entry := regexp.MustCompile(`(?m)^//   - (\w+\.go(?:, \w+\.go)*): `)
+	checked := 0
+	for _, p := range goList(t) {
+		dir := filepath.Join(launchtest.Root(), strings.TrimPrefix(p.ImportPath, module))
+		for _, file := range p.GoFiles {
+			text, err := os.ReadFile(filepath.Join(dir, file))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, match := range entry.FindAllSubmatch(text, -1) {
+				for name := range strings.SplitSeq(string(match[1]), ", ") {
+					checked++
+					if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
+						t.Errorf("the comment of %s: %v", p.ImportPath, err)
+					}
+				}
+			}
+		}
+	}
+	if checked == 0 {
+		t.Error("no package comment lists a file")
 	}
 }

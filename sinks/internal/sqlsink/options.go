@@ -1,5 +1,9 @@
 // Package sqlsink holds what the PostgreSQL, MySQL and ClickHouse sinks share: the checks of their
 // options, and of the records that a column would alter.
+//
+// # Where to look
+//
+//   - migration.go: a schema migration during an insert.
 package sqlsink
 
 import (

@@ -1,5 +1,9 @@
 // Package condition is the one place that judges whether weir is well. It turns the facts of a status into a list
 // of conditions. The answers, warnings, readiness, log, metrics and alerts only select from that list.
+//
+// # Where to look
+//
+//   - progress.go: when a stage is green, yellow or red.
 package condition
 
 import (

@@ -1,5 +1,12 @@
 // Package config defines weir's configuration. Each key is declared once, either here or in the
 // package that uses it.
+//
+// # Where to look
+//
+//   - sinks.go: the types of sink.
+//   - defaultsink.go: how a sink gets its type.
+//   - pairs.go: which source may go to which sink.
+//   - routes.go: which sinks get a record.
 package config
 
 import (

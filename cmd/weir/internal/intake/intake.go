@@ -1,4 +1,8 @@
 // Package intake has the table of source types. It opens and runs the sources, and describes them in the status.
+//
+// # Where to look
+//
+//   - types.go: the types of source.
 package intake
 
 import (

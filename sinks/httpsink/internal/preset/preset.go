@@ -1,5 +1,10 @@
 // Package preset adapts the HTTP sink to particular servers. A preset completes the sink's settings, declares its
 // server's Traits, and delivers a batch through a Sender. docs/receivers has a section for each.
+//
+// # Where to look
+//
+//   - preset.go: the interface, which has one file for each server.
+//   - refusal.go: a refusal that has stored a part.
 package preset
 
 import (
