@@ -26,7 +26,7 @@ var updateNames = flag.Bool("update-names", false, "rewrite the lists of fields 
 func declaration(t *testing.T, pkg, name string) *doc.Type {
 	paths, _ := filepath.Glob(pkg + "/*.go")
 	if len(paths) == 0 {
-		paths, _ = filepath.Glob("transport/" + pkg + "/*.go")
+		paths, _ = filepath.Glob("*/" + pkg + "/*.go") // in internal or transport
 	}
 	fset := token.NewFileSet()
 	var files []*ast.File
