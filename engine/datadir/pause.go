@@ -11,6 +11,10 @@ import (
 // pausePrefix and the name of a sink make an empty file, which exists while an operator has paused that sink.
 const pausePrefix = "paused."
 
+// EverySink stands in place of a name while all sinks are paused, including those that are added later. No sink can
+// have this name.
+const EverySink = "+all"
+
 // PausedSinks returns the names under which pauses are stored.
 func PausedSinks(data vfs.FS) (sinks []string, err error) {
 	entries, err := data.ReadDir(".")

@@ -58,6 +58,15 @@ func (l *Loader) refuseEmptyVariables() {
 	}
 }
 
+// refuseEmptyDocument reports an empty variable for the text of a configuration, which would drop every setting in it.
+func (l *Loader) refuseEmptyDocument() {
+	name := l.set.TextVariable()
+	isSet := slices.ContainsFunc(l.env, func(pair string) bool { return strings.HasPrefix(pair, name+"=") })
+	if isSet && strings.TrimSpace(l.Getenv(name)) == "" {
+		l.Fault(name, "", errEmptyVariable)
+	}
+}
+
 // keysNeeding returns the keys in effect for which a variable must have a value.
 func (l *Loader) keysNeeding(variable string) (keys []*Key) {
 	for _, section := range l.set.sections {

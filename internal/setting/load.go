@@ -74,6 +74,9 @@ func Load(c Config, src Source) *Loader {
 		l.all = []*Fault{fault}
 		return l
 	}
+	if src.File == "" {
+		l.refuseEmptyDocument()
+	}
 	l.readVariables(src.Env)
 	for _, key := range names(src.Flags) {
 		if k := l.keys[key]; k != nil {

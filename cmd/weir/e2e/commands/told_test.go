@@ -37,6 +37,45 @@ func TestAPauseSurvivesARestartAndARename(t *testing.T) {
 	a.run("drain wait", 0)
 }
 
+func TestAPauseOfAllSinksCoversOneThatIsAdded(t *testing.T) {
+	t.Parallel()
+	const other = "[[sink]]\nname = 'copy'\n[sink.http]\nurl = 'URL/copy'\n"
+	a := newOwnAPI(t)
+	a.startWith(namedSink)
+	a.run("drain pause", 0)
+	a.Stop()
+	a.startWith(namedSink + other)
+	a.push("a")
+	a.run("drain resume --sink-name api", 0)
+	a.Kill()
+	a.Start()
+	a.want("drain wait", 1, "sink copy is paused")
+	a.run("drain resume", 0)
+	a.Kill()
+	a.Start()
+	a.push("b")
+	a.run("drain wait", 0)
+}
+
+func TestACommandForAllLettersSaysThatItLeavesOutARemovedSink(t *testing.T) {
+	t.Parallel()
+	const other = "[[sink]]\nname = 'strict'\n[sink.http]\nurl = 'URL/strict'\npayload = 'json'\n"
+	const leftOut = "the letters of the removed sink strict are left out"
+	a := newOwnAPI(t)
+	a.startWith(namedSink + other)
+	a.push("text")
+	a.want("drain wait", 1, "1 dead letter")
+	a.Stop()
+	a.startWith(namedSink)
+	a.want("drain wait", 1, "For those of the removed sink strict, pass --sink-name strict")
+	a.want("deadletter list", 0, leftOut)
+	a.want("deadletter requeue --all", 1, leftOut)
+	a.Stop()
+	a.want("deadletter drop --all --yes", 1, leftOut)
+	a.want("deadletter drop --all --yes --sink-name strict", 0, "1 dead letter dropped")
+	a.run("deadletter drop --all --yes", 0)
+}
+
 func TestOnlyAnAdminAddressThatTheUserHasSetMustBeFree(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")

@@ -104,10 +104,29 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 			errs = append(errs, err)
 		}
 	}
+	if change.All && verb != PreviewDrop {
+		errs = append(errs, LeftOut(leftOut))
+	}
 	if err := errors.Join(errs...); err != nil {
 		res.Error = err.Error()
 	}
 	return res
+}
+
+// LeftOut returns an error for each removed sink among stores that has letters. Only its name selects those.
+func LeftOut(stores []LetterStore) error {
+	var errs []error
+	for _, s := range stores {
+		if !s.Removed {
+			continue
+		}
+		for range s.Failures() {
+			errs = append(errs, fmt.Errorf("the letters of the removed sink %s are left out: to list, export or drop "+
+				"them, pass --sink-name %[1]s. To requeue them, first give a sink that name again", s.Sink))
+			break
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // Failures is like List, without the records that busy order keys have spilled. Those are backlog, unless their sink

@@ -109,7 +109,14 @@ func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) 
 		}
 		l, err := openLetters(cfg, *sink, true)
 		if err == nil {
-			err = errors.Join(run(l, args), l.close())
+			err = run(l, args)
+			if *sink == "" && len(args) == 0 {
+				l.addRemoved(cfg)
+				if leftOut := admin.LeftOut(l.stores); leftOut != nil {
+					fmt.Fprintln(cmd.ErrOrStderr(), "weir:", leftOut)
+				}
+			}
+			err = errors.Join(err, l.close())
 		}
 		if _, locked := errors.AsType[*segment.MissingKeyError](err); locked || errors.Is(err, os.ErrNotExist) {
 			return askForConfig(cmd, err)

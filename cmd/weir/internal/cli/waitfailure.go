@@ -36,6 +36,11 @@ func adviseOnFailure(st *admin.Status, rest completion.Rest) string {
 			advice.WriteString("\nweir also has " + letters.Describe())
 		}
 		advice.WriteString("\nTo see why, run weir deadletter list. Then use weir deadletter requeue or drop")
+		for _, r := range st.RemovedSinks {
+			if r.DeadLetters.Records > 0 {
+				fmt.Fprintf(&advice, "\nFor those of the removed sink %s, pass --sink-name %[1]s", r.Name)
+			}
+		}
 	}
 	if len(rest.Losses) == 0 && !rest.HasLostItems {
 		return advice.String()

@@ -78,6 +78,7 @@ func (w withholder) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 			stored = r.Request
 			sent = new(*stored)
 			sent.Header = storedhttp.WithoutCredentials(stored.Header, w.listed)
+			sent.Target = storedhttp.TargetWithoutCredentials(stored.Target, w.listed)
 		}
 		r.Request = sent
 	}

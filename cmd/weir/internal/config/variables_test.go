@@ -16,6 +16,7 @@ func TestAnEmptyVariableTurnsNoProtectionOff(t *testing.T) {
 		{"WEIR_SINK_URL= "},
 		{"WEIR_SINK_URL_FILE="},
 		{"WEIR_SINK="},
+		{"WEIR_CONFIG_TEXT=", toHTTP},
 		{"WEIR_SINK_FILE_PATH="},
 		{"WEIR_SINK_URL=", "WEIR_SINK=s3", "WEIR_SINK_S3_BUCKET=bucket"},
 		{"WEIR_SINK_POSTGRES_TABLE=", "WEIR_SINK_URL=postgres://a/db"},

@@ -98,6 +98,9 @@ func describeState(s drain.ShardStats, keyed bool) string {
 			return "the broker may not accept the codec" + next + ". Set the sink's compression to \"none\", " +
 				"then run: weir reload"
 		}
+		if s.LastStatus == http.StatusMultiStatus {
+			return "weir cannot tell which records the endpoint has stored, and sends nothing until you run: weir reload"
+		}
 		if s.Trouble == drain.RejectsAll {
 			return "the endpoint rejects every record that is left; weir keeps them and tries new ones" + next +
 				". If the records are good, fix the endpoint, or the sink settings and run: weir reload"

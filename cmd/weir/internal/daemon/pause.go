@@ -3,6 +3,7 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weir-agent/weir/engine/datadir"
 )
@@ -14,7 +15,7 @@ func (set *sinkSet) restorePauses() error {
 		return fmt.Errorf("find the paused sinks: %w", err)
 	}
 	for _, v := range set.deliveries {
-		if len(set.pauseNames(v, names)) > 0 {
+		if slices.Contains(names, datadir.EverySink) || len(set.pauseNames(v, names)) > 0 {
 			v.Pause(true)
 		}
 	}
@@ -40,22 +41,45 @@ func (set *sinkSet) pause(sink string, yes bool) (found bool, err error) {
 			meant = append(meant, v)
 		}
 	}
+	if len(meant) == 0 {
+		return false, nil
+	}
 	set.storingPauses.Lock()
 	defer set.storingPauses.Unlock()
-	for _, v := range meant {
-		err = errors.Join(err, set.storePause(v))
-	}
-	return len(meant) > 0, err
+	return true, set.storePauses(sink == "")
 }
 
-// storePause makes the data directory agree with the present state of v.
-func (set *sinkSet) storePause(v *delivery) error {
-	if v.IsPaused() {
-		return datadir.StorePause(set.storage.data, v.Name)
+// storePauses makes the data directory agree with the present state of the sinks. After a command for all of them,
+// that state also applies to the sinks that are removed, or added later.
+func (set *sinkSet) storePauses(isForAll bool) error {
+	data := set.storage.data
+	stored, err := datadir.PausedSinks(data)
+	if err != nil {
+		return err
 	}
-	stored, err := datadir.PausedSinks(set.storage.data)
-	for _, name := range set.pauseNames(v, stored) {
-		err = errors.Join(err, datadir.RemovePause(set.storage.data, name))
+	var ended []string
+	paused := 0
+	for _, v := range set.deliveries {
+		if v.IsPaused() {
+			paused++
+			err = errors.Join(err, datadir.StorePause(data, v.Name))
+		} else {
+			ended = append(ended, set.pauseNames(v, stored)...)
+		}
+	}
+	switch isComplete := paused == len(set.deliveries); {
+	case isForAll && isComplete:
+		err = errors.Join(err, datadir.StorePause(data, datadir.EverySink))
+	case isForAll && paused == 0:
+		ended = stored
+	case !isComplete && slices.Contains(stored, datadir.EverySink):
+		ended = append(ended, datadir.EverySink)
+	}
+	if err != nil {
+		return err
+	}
+	for _, name := range ended {
+		err = errors.Join(err, datadir.RemovePause(data, name))
 	}
 	return err
 }
