@@ -79,7 +79,7 @@ func TestErasureLeavesNoBytes(t *testing.T) {
 			s.expect(false, "where secret", "not searched")
 			s.run("deadletter export", "bad but kept")
 			s.track("later")
-			s.run("drain wait")
+			s.awaitIdle()
 			s.restart()
 			if st := s.look(); st.Quarantine.Reports > 0 || st.Sinks[0].Balance.Unknown > 0 {
 				t.Errorf("the erasure has left damage: %+v", st.Conditions)
