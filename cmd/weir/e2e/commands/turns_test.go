@@ -87,7 +87,8 @@ func TestTheLimitsOfABacklogApplyToSpilledRecords(t *testing.T) {
 	a.Await("the limit", func() bool { return a.status().BacklogBytes < 16<<20 })
 	a.configure(slowKeyed + "max_age = '1ms'\n" + limited)
 	a.run("reload", 0)
-	a.run("drain wait --timeout 5m", 0)
+	a.want("drain wait --timeout 5m", 1, "the backlog is empty, but records were given up")
+	a.run("acknowledge", 0)
 	if causes := a.balanceAfterAKill(importSteps).Causes; causes.OverLimit == 0 || causes.Expired == 0 {
 		t.Errorf("given up: %+v", causes)
 	}

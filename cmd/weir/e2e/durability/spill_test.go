@@ -51,8 +51,7 @@ func TestTheFiguresOfASpillAreTrue(t *testing.T) {
 	r.sinks = []spillSink{{name: "first", path: gatedPath, source: "http"}, {name: "second", path: gatedPath, source: "socket"}}
 	r.configure()
 	r.run("config check", 0, fmt.Sprintf("weir deletes %d retained records", delivered),
-		fmt.Sprintf("sink first will not get %d records", waiting),
-		fmt.Sprintf("sink second will also get %d records that sink first has spilled", waiting))
+		"sink first continues where it stopped", "sink second is new")
 }
 
 // The first record keeps the cursor back, so the log still has the records that were delivered after it.

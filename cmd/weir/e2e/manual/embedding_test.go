@@ -36,8 +36,8 @@ func TestTheEmbeddedServiceIsSmall(t *testing.T) {
 		t.Fatal(err)
 	}
 	modules := slices.Compact(slices.Sorted(strings.FieldsSeq(string(out))))
-	if len(modules) != 7 {
-		t.Errorf("the page names seven modules, and spool needs %q", modules)
+	if len(modules) != 9 {
+		t.Errorf("the page names nine modules, and spool needs %q", modules)
 	}
 }
 
