@@ -127,7 +127,13 @@ func sweepOne(t *testing.T, status int, forever bool) (string, int64) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ran := make(chan error, 1)
 	go func() { ran <- d.Run(ctx) }()
-	e.awaitVerdict(t, log.Shards()[0], dead)
+	e.awaitVerdict(t, log.Shards()[0], dead, func() {
+		if status == http.StatusMultiStatus && d.Stats().Shards[0].State == drain.Held { // Only an operator ends this.
+			if err := sink.Reload(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
 	cancel()
 	if err := <-ran; err != nil {
 		t.Fatal(err)
@@ -157,8 +163,8 @@ func sweepOne(t *testing.T, status int, forever bool) (string, int64) {
 }
 
 // awaitVerdict waits until every record is delivered or dead-lettered. It lets the endpoint recover
-// once enough requests show that the status is being retried.
-func (e *sweepEndpoint) awaitVerdict(t *testing.T, s *wab.Shard, dead *deadletter.Store) {
+// once enough requests show that the status is being retried. It calls operate at each look.
+func (e *sweepEndpoint) awaitVerdict(t *testing.T, s *wab.Shard, dead *deadletter.Store, operate func()) {
 	t.Helper()
 	const seen = 12 // more requests than bisection needs
 	healthy := false
@@ -170,6 +176,7 @@ func (e *sweepEndpoint) awaitVerdict(t *testing.T, s *wab.Shard, dead *deadlette
 		if left == 0 {
 			return
 		}
+		operate()
 		if !healthy && e.requests.Load() >= seen && dead.Stats().Letters == 0 {
 			healthy = true
 			e.times.Store(0)
