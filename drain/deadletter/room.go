@@ -17,9 +17,9 @@ func Share(kind Kind, maxBytes int64) int64 {
 		return maxBytes / 2
 	case Blocked:
 		return maxBytes / 4 * 3
-	default:
-		return maxBytes
+	case Dead, Requeued, Failed:
 	}
+	return maxBytes
 }
 
 // Room returns the bytes that letters of a kind may still take. It is negative if their Share is exceeded.

@@ -22,6 +22,9 @@ func wantVerdict(status int) sinks.Verdict {
 	case 413:
 		return sinks.Split
 	}
+	if status == 207 { // without a body, it proves nothing
+		return sinks.Hold
+	}
 	if status > 208 && status < 300 && status != 226 { // not registered
 		return sinks.Hold
 	}
@@ -46,6 +49,9 @@ func TestEveryStatus(t *testing.T) {
 			}
 			if out[0].Isolated { // there is no evidence that another record would be accepted
 				t.Errorf("%s, status %d: the record is blamed", format, status)
+			}
+			if err := s.Reload(); err != nil { // It ends the hold after a 207.
+				t.Fatal(err)
 			}
 		}
 	}

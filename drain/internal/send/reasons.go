@@ -33,10 +33,6 @@ func reasonsToShow(records []record.Record, out []sinks.Outcome) (shown shownRea
 	return shown
 }
 
-// Redact returns the reason of one of the outcomes as the log output may show it.
-func (v Result) Redact(reason string) string {
-	if text, isKnown := v.shown[reason]; isKnown {
-		return text
-	}
-	return reason
+func isUnsent(o *sinks.Outcome) bool {
+	return o.Unsent && (o.Verdict == sinks.Retry || o.Verdict == sinks.Hold)
 }

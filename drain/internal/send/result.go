@@ -33,6 +33,14 @@ type Result struct {
 	shown shownReasons
 }
 
+// Redact returns the reason of one of the outcomes as the log output may show it.
+func (v Result) Redact(reason string) string {
+	if text, isKnown := v.shown[reason]; isKnown {
+		return text
+	}
+	return reason
+}
+
 // Deferral is a record that has not failed, but for which a function has no outcome yet. The records before it in the
 // call are delivered, and those after it untried. Its next call has no other records.
 type Deferral struct {
@@ -68,10 +76,6 @@ func validOutcomes(out []sinks.Outcome, n int) bool {
 	return len(out) == n && !slices.ContainsFunc(out, func(o sinks.Outcome) bool {
 		return o.Verdict == sinks.Invalid || o.Verdict > sinks.Reject
 	})
-}
-
-func isUnsent(o *sinks.Outcome) bool {
-	return o.Unsent && (o.Verdict == sinks.Retry || o.Verdict == sinks.Hold)
 }
 
 func (c circumstances) isolates(o *sinks.Outcome) bool {
