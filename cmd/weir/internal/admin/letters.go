@@ -101,6 +101,9 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 		for _, some := range chunks {
 			changed, err := do(ctx, some...)
 			res.Changed += changed
+			if change.All { // The drain may have delivered some of them since they were selected.
+				err = withoutNotFound(err)
+			}
 			errs = append(errs, err)
 		}
 	}
@@ -111,6 +114,16 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 		res.Error = err.Error()
 	}
 	return res
+}
+
+// withoutNotFound removes deadletter.ErrNotFound from the joined errors of a requeue or a drop.
+func withoutNotFound(err error) error {
+	joined, isJoined := err.(interface{ Unwrap() []error })
+	if !isJoined {
+		return err
+	}
+	isNotFound := func(part error) bool { return errors.Is(part, deadletter.ErrNotFound) }
+	return errors.Join(slices.DeleteFunc(slices.Clone(joined.Unwrap()), isNotFound)...)
 }
 
 // LeftOut returns an error for each removed sink among stores that has letters. Only its name selects those.
