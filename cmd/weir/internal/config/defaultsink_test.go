@@ -8,7 +8,10 @@ import (
 )
 
 func loadWithVariables(text string, env ...string) (Config, error) {
-	return Load(setting.Source{Env: append(env, "WEIR_CONFIG_TEXT="+text)})
+	if text != "" {
+		env = append(env, "WEIR_CONFIG_TEXT="+text)
+	}
+	return Load(setting.Source{Env: env})
 }
 
 func TestASinksAddressSelectsItsType(t *testing.T) {
