@@ -255,7 +255,11 @@ func (r *run) count(total string, mayLose bool) error {
 		lines, _ := strconv.Atoi(m[1]) // digits
 		reported += lines
 	}
-	if mayLose && reported < missing && !risk.MatchString(r.stderr.String()) || !mayLose && missing+reported > 0 {
+	isWrong := missing+reported > 0
+	if mayLose {
+		isWrong = reported < missing && !risk.MatchString(r.stderr.String())
+	}
+	if isWrong {
 		return fmt.Errorf("%d of %d events are not stored, and %d are reported as lost", missing, n, reported)
 	}
 	return nil

@@ -351,5 +351,8 @@ func (w *worker) spareOnlyRequest(l *lane, e *entry, f send.Failure, v send.Resu
 // isCurable returns schedule.Failure.Curable.
 func isCurable(able *sinks.Abilities, class blame.Class) bool {
 	saysIfFinal := able.Forwards // A hub or a broker does.
-	return saysIfFinal && !class.Objects() || able.HoldsAreCurable && class == blame.Denied
+	if saysIfFinal && !class.Objects() {
+		return true
+	}
+	return able.HoldsAreCurable && class == blame.Denied
 }

@@ -59,7 +59,10 @@ func (s *Streak) End(out []sinks.Outcome) []sinks.Outcome {
 		o := &out[i]
 		delivered = delivered || o.Verdict == sinks.Delivered
 		unreachable := o.Unsent && o.Verdict == sinks.Retry // so there is no connection to renew
-		failed = failed || !o.Isolated && (!unreachable || s.ChangesAddress)
+		renewalMayHelp := !unreachable || s.ChangesAddress
+		if !o.Isolated && renewalMayHelp {
+			failed = true
+		}
 		timedOut = timedOut || o.TimedOut
 	}
 	s.mu.Lock()

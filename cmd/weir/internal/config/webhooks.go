@@ -89,7 +89,10 @@ func (c *Config) expiryWarnings(s *Sink) (all []string) {
 	for _, in := range c.webhookSources(s) {
 		provider, _ := in.verifier()
 		lifetime := provider.scheme.Lifetime()
-		isRenewed := signs && own.scheme == provider.scheme || !signs && !provider.usesPipe()
+		isRenewed := !provider.usesPipe()
+		if signs {
+			isRenewed = own.scheme == provider.scheme
+		}
 		if lifetime == 0 || isRenewed || !in.storesRequests() {
 			continue
 		}

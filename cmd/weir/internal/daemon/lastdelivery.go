@@ -116,7 +116,8 @@ func (d *lastDelivery) observe(begun, now, deadline time.Time) outlook {
 	}
 	isDown := func(shard drain.ShardStats) bool {
 		hasProbed := shard.Trouble == drain.Unreachable || shard.Trouble == drain.Outage
-		return shard.State >= drain.Retrying && !shard.OtherStreamsWork || hasProbed || shard.WaitsForLetters
+		allStreamsFail := shard.State >= drain.Retrying && !shard.OtherStreamsWork
+		return allStreamsFail || hasProbed || shard.WaitsForLetters
 	}
 	awaitsRetry := o.waiting == 0 && left.Parked() > 0 && st.Requeued.State != drain.Delivering
 	o.isFailing = awaitsRetry || slices.ContainsFunc(st.Shards, isDown)
