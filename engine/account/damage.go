@@ -124,7 +124,7 @@ func (s *Shard) chargeLocked(d segfile.Damage, pos wab.Position, finished tally.
 	if d.Lost < 0 { // up to the next record that is known to exist
 		hit.To = wab.Position{Segment: max(s.nextSegment(pos.Segment+1), pos.Segment+1)}
 	}
-	counted := tally.Union(s.torn, s.tally.Ranges(tally.Damaged, tally.Mixed))
+	counted := tally.Union(s.torn, s.tally.Ranges(tally.Damaged), s.tally.Doubtful())
 	fresh := tally.Ranges{hit}.Without(finished).Without(counted)
 	if len(fresh) == 0 {
 		return

@@ -253,7 +253,7 @@ func (w *Waiting) AccountsFor(c Copied) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	isForgotten := func(source record.Source) bool { return !s.tally.Covers(source, gone[0].From) }
-	unproven := tally.Union(s.damagedLocked(), s.tally.Ranges(tally.Mixed))
+	unproven := tally.Union(s.damagedLocked(), s.tally.Doubtful())
 	keyHidesLetters := a.shards[0].tally.Store.Locked > 0
 	if keyHidesLetters {
 		unproven = tally.Union(unproven, s.finishedLocked())

@@ -79,6 +79,18 @@ type Span struct {
 	Time uint64 // of the last of them, in Unix seconds
 }
 
+// onPurpose is the Time of a Mixed span whose records were all passed, or given up on purpose. It is not a kind of its
+// own, because an earlier release would take the records of an unknown kind for delivered.
+const onPurpose = 1
+
+// isDeliberate reports whether the span is certain to hide no damaged, unreadable or vanished record.
+func (s Span) isDeliberate() bool {
+	if s.Kind == Mixed {
+		return s.Time == onPurpose
+	}
+	return slices.Contains([]Kind{Moved, Expired, Discarded, OverLimit, Dropped, Withdrawn}, s.Kind)
+}
+
 // A tally must fit into a cursor's note.
 const (
 	maxSpans = 64
@@ -187,11 +199,18 @@ func (t *Tally) remember(s Span) {
 			continue
 		}
 		s.Range = hull(s.Range, old.Range)
+		if s.isDeliberate() && !old.isDeliberate() {
+			s.Time = old.Time
+		}
 	}
 	kept = append(kept, s)
 	slices.SortStableFunc(kept, func(a, b Span) int { return compare(a.From, b.From) })
 	if len(kept) > maxSpans {
-		kept[1] = Span{Range: hull(kept[0].Range, kept[1].Range), Kind: Mixed}
+		merged := Span{Range: hull(kept[0].Range, kept[1].Range), Kind: Mixed}
+		if kept[0].isDeliberate() && kept[1].isDeliberate() {
+			merged.Time = onPurpose
+		}
+		kept[1] = merged
 		kept = kept[1:]
 	}
 	t.Spans = kept
@@ -217,6 +236,17 @@ func (t *Tally) Ranges(of ...Kind) Ranges {
 	var all []cursorfile.Range
 	for _, s := range t.Spans {
 		if slices.Contains(of, s.Kind) {
+			all = append(all, s.Range)
+		}
+	}
+	return Union(all)
+}
+
+// Doubtful returns the union of the Mixed spans that may hide damaged, unreadable or vanished records.
+func (t *Tally) Doubtful() Ranges {
+	var all []cursorfile.Range
+	for _, s := range t.Spans {
+		if s.Kind == Mixed && !s.isDeliberate() {
 			all = append(all, s.Range)
 		}
 	}

@@ -41,6 +41,34 @@ func TestAFullTallyForgetsDetailsButNoLoss(t *testing.T) {
 	}
 }
 
+func TestAMergedSpanIsDoubtfulOnlyIfItMayHideDamage(t *testing.T) {
+	for first, isDoubtful := range map[Kind]bool{
+		Expired: false, Dropped: false, Damaged: true, Uncounted: true, Unreadable: true, Mixed: true,
+	} {
+		var full Tally
+		full.Add(Outcome{Kind: first, Ranges: Ranges{Run(at(1), 1)}}, 1<<30)
+		for n := range uint64(2 * maxSpans) {
+			full.Add(Outcome{Kind: Expired, Ranges: Ranges{Run(at(3+2*n), 1)}}, 1<<30)
+		}
+		stored, _ := Of(cursorfile.State{Note: full.Note()})
+		if got := stored.Doubtful().Has(at(1)); got != isDoubtful || !stored.Ranges(Mixed).Has(at(1)) {
+			t.Errorf("kind %d: got the spans %+v", first, stored.Spans[:2])
+		}
+	}
+}
+
+func TestADoubtSurvivesTheSpansThatItTouches(t *testing.T) {
+	deliberate := Span{Range: Run(at(3), 2), Kind: Mixed, Time: onPurpose}
+	doubtful := Span{Range: Run(at(1), 2), Kind: Mixed}
+	for _, spans := range [][]Span{{doubtful, deliberate}, {deliberate, doubtful}} {
+		got := Tally{Spans: spans}
+		got.Forget(nil) // It joins the spans that touch.
+		if !got.Doubtful().Has(at(1)) {
+			t.Errorf("got %+v", got.Spans)
+		}
+	}
+}
+
 func TestATallyKnowsNothingOfWhatItsCursorDidWithoutIt(t *testing.T) {
 	note := (&Tally{At: at(5), Inferred: true}).Note()
 	note.Stale = true
