@@ -156,3 +156,65 @@ func TestADiscardEndsTheTermUnlessItFinishesTheCopies(t *testing.T) {
 		})
 	}
 }
+
+func TestACopyContinuesFromItsPast(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		r := &relay{remembers: true}
+		startRelay(w, r, 2, 0, 1, 2, 3)
+		first, second := w.endpoints[0], w.endpoints[1]
+		r.table[0].refusedWith[first] = namedAsBad
+		r.table[1].refusedWith[first] = 400 // which parks it
+		w.engine.Deliveries[1].Pause(true)
+		r.step(4)
+		time.Sleep(time.Second)
+		fates := func() (all []tracking.Fate) {
+			r.term.Pasts(func(_ tracking.Number, pasts []tracking.Past) { all = append(all, pasts[0].Fate, pasts[1].Fate) })
+			return all
+		}
+		before := fates()
+		const open = tracking.Undecided
+		want := []tracking.Fate{tracking.Rejected, open, tracking.Parked, open, tracking.Confirmed, open, tracking.Confirmed, open}
+		if !slices.Equal(before, want) {
+			w.t.Fatalf("the fates are %v, not %v", before, want)
+		}
+
+		r.endTerm()
+		w.locked(func() { delete(r.table[0].refusedWith, first) }) // a call would deliver it now
+		r.step(4)
+		time.Sleep(time.Second)
+		if after := fates(); !slices.Equal(after, before) || r.table[0].arrived[first] {
+			w.t.Errorf("in the next term, the fates are %v, not %v", after, before)
+		}
+		if b := w.balanceOf(w.engine.Deliveries[0]); b.Delivered != 2 || b.Dead != 1 || b.Parked != 1 {
+			w.t.Errorf("the balance is %+v", b)
+		}
+
+		w.engine.Deliveries[1].Pause(false)
+		ids, _ := deadLettersOf(w.engine.Deliveries[0].Queue)
+		_, err := w.engine.Deliveries[0].Letters.Requeue(context.Background(), ids...)
+		w.must(err)
+		time.Sleep(time.Second)
+		if got := r.term.TakeFinished(); !slices.Contains(got, 0) || len(got) < 3 || !r.table[0].arrived[second] {
+			w.t.Errorf("after a requeue, the finished copies are %v", got)
+		}
+	})
+}
+
+func TestOnlyOpenCopiesTakeRoom(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		r := new(relay)
+		startRelay(w, r, 1, 0, 1, 2)
+		r.table[0].refusedWith[w.endpoints[0]] = namedAsBad
+		w.engine.Deliveries[0].Pause(true)
+		r.step(3)
+		window := r.copies.Window()
+		if room := r.term.Room(); room.Copies != window.Copies-3 || room.Bytes >= window.Bytes {
+			w.t.Errorf("three open copies leave %+v of %+v", room, window)
+		}
+		w.engine.Deliveries[0].Pause(false)
+		time.Sleep(time.Minute)
+		if room := r.term.Room(); room != window {
+			w.t.Errorf("one dead letter leaves %+v of %+v", room, window)
+		}
+	})
+}

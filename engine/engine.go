@@ -232,7 +232,7 @@ func (e *Engine) openDelivery(s Sink, plan sinkplan.Sink, stored *sinkplan.Store
 	if err != nil {
 		return err
 	}
-	copies := e.tracker.AddSink(plan.Sources, queue.Letters)
+	copies := e.tracker.AddSink(s.Name, plan.Sources, queue.Letters)
 	o := e.accountOptions(queue, plan.Cursor, plan.Sources, plan.Former, stored)
 	o.Counted = copies.Counted
 	s.Host.Thresholds = e.opts.Thresholds

@@ -22,6 +22,7 @@ const firstRowKey = 1_000_000
 type relay struct {
 	*world
 	finishesGivenUp bool
+	remembers       bool          // it lets a copy continue from the last term of the same engine
 	lease           time.Duration // 0 is no deadline
 
 	table    []*row
@@ -41,7 +42,8 @@ type row struct {
 	arrived     map[*endpoint]bool
 	givenUpBy   map[*endpoint]bool // an operator may have dropped or discarded it there
 	mayBeLate   bool
-	copy        *rowCopy // in the present term, or nil
+	pasts       []tracking.Past // from the last term, or nil
+	copy        *rowCopy        // in the present term, or nil
 }
 
 type rowCopy struct {
@@ -58,7 +60,8 @@ func (h *history) playRelay() {
 	}
 	r := &relay{world: h.world, finishesGivenUp: h.oneIn(3), newest: map[*endpoint]map[int]int{}}
 	r.lease = oneOf(h, 0, 2*time.Second, 20*time.Second)
-	h.tell("add a relay: finishes what is given up %t, lease %v", r.finishesGivenUp, r.lease)
+	r.remembers = !r.finishesGivenUp && r.lease != 20*time.Second
+	h.tell("add a relay: finishes what is given up %t, remembers %t, lease %v", r.finishesGivenUp, r.remembers, r.lease)
 	h.whileStopped(func() { h.relay = r })
 	for range 2 {
 		h.playRelayPeriod()
@@ -200,6 +203,9 @@ func (r *relay) giveUp(p *endpoint, mayBeHit func(*rowCopy) bool) {
 // attach is called for each new engine, before it runs.
 func (r *relay) attach(e *engine.Engine) {
 	r.forgetTerm()
+	for _, row := range r.table { // the sinks may have changed
+		row.pasts = nil
+	}
 	r.copies = e.Track(tracking.Options{Source: relaySource, FinishesGivenUp: r.finishesGivenUp})
 }
 
@@ -251,6 +257,9 @@ func (r *relay) step(n int) {
 	}
 	if r.term != nil && !r.term.Extend(until) {
 		r.tell("the term has ended: %v", r.term.Err())
+		if r.remembers {
+			r.term.Pasts(func(n tracking.Number, pasts []tracking.Past) { r.stored[n].row.pasts = slices.Clone(pasts) })
+		}
 		r.forgetTerm()
 	}
 	if r.term == nil {
@@ -283,6 +292,7 @@ func (r *relay) remove(gone *row) {
 func (r *relay) store(n int) {
 	var copies []*rowCopy
 	var payloads [][]byte
+	var pasts [][]tracking.Past
 	for _, row := range r.table {
 		if row.copy != nil || len(copies) == n {
 			continue
@@ -297,11 +307,12 @@ func (r *relay) store(n int) {
 		})
 		copies = append(copies, c)
 		payloads = append(payloads, e.payload)
+		pasts = append(pasts, row.pasts)
 	}
 	if len(copies) == 0 {
 		return
 	}
-	first, err := r.term.Append(payloads...)
+	first, err := r.term.Continue(payloads, pasts)
 	r.tell("store %d rows from row %d: error %v", len(copies), copies[0].row.number, err)
 	for _, p := range r.endpoints {
 		if p.sources.Has(relaySource) {

@@ -153,3 +153,11 @@ func (s *Store) Has(id record.ID) bool {
 	_, ok := s.index[keyOf(id)]
 	return ok
 }
+
+// KindOf returns the kind of the letter with that id, if the store has it. It does no I/O.
+func (s *Store) KindOf(id record.ID) (kind Kind, isThere bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, isThere := s.index[keyOf(id)]
+	return e.kind, isThere
+}

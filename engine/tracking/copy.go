@@ -1,8 +1,6 @@
 package tracking
 
 import (
-	"slices"
-
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -31,15 +29,34 @@ type Copy struct {
 
 // tracked is a copy of a term.
 type tracked struct {
-	number Number
-	id     record.ID
-	at     wab.Position
-	// bySink has Open, Held or finished for each of Source.sinks. Only the DLQ knows which letters are dead.
-	bySink      []State
+	number      Number
+	id          record.ID
+	at          wab.Position
+	bytes       int
+	bySink      []atSink // for each of Source.sinks
 	isWithdrawn bool
 }
 
+// atSink is the state of a copy at one sink.
+type atSink struct {
+	// state is Open, Held or finished. Only the DLQ knows which letters are dead.
+	state State
+	// isConfirmed tells a copy that the sink has accepted, or an operator has dropped, from one that is otherwise finished.
+	isConfirmed bool
+	// failure has the reason of the last attempt that failed, or is nil.
+	failure *Past
+	// isSettled is set while failure has the fate too, because the DLQ cannot tell it. That is so until the drain has
+	// stored a copy that began as parked or rejected, and after the end of the term.
+	isSettled bool
+}
+
 // state returns the state at the sink that is furthest behind.
-func (c *tracked) state() State { return slices.Min(c.bySink) }
+func (c *tracked) state() State {
+	state := finished
+	for i := range c.bySink {
+		state = min(state, c.bySink[i].state)
+	}
+	return state
+}
 
 func (c *tracked) isGone() bool { return c.isWithdrawn || c.state() == finished }

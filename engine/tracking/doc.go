@@ -7,6 +7,9 @@
 // remove it from the WAL and the dead-letter queues (DLQs), and count it as neither delivered nor lost. Terms are not
 // stored, so a start withdraws all copies of the earlier runs.
 //
+// A source that remembers what has become of an original at each sink (Term.Pasts) lets the next copy continue from
+// there (Term.Continue). All sources obey one window (Term.Room).
+//
 // # Invariants
 //
 //   - A copy is reported as finished only on proof: each sink of its source has accepted it, or an operator has dropped
@@ -17,6 +20,8 @@
 // # The states of a copy at one sink
 //
 //	from            to         when
+//	(appended)      finished   its Past is Confirmed; the drain removes it like a withdrawn copy
+//	waiting         held       its Past is Parked or Rejected, and the drain has stored it without a call
 //	waiting         held       the drain has stored it in the DLQ, as parked, spilled or dead
 //	waiting, held   finished   the sink accepts it
 //	held            finished   an operator drops its letter

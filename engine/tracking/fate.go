@@ -38,11 +38,14 @@ func (t *Term) endIfExpiredLocked(now time.Time) {
 // advanceLocked moves a copy forward at one sink.
 func (t *Term) advanceLocked(c *tracked, sink *Sink, to State) {
 	i := slices.Index(t.source.sinks, sink)
-	if c.isWithdrawn || c.bySink[i] >= to {
+	if c.isWithdrawn || c.bySink[i].state >= to {
 		return
 	}
 	before := c.state()
-	c.bySink[i] = to
+	t.countLocked(c, -1)
+	c.bySink[i].state = to
+	c.bySink[i].isSettled = false
+	t.countLocked(c, 1)
 	after := c.state()
 	if after == before {
 		return
@@ -51,17 +54,22 @@ func (t *Term) advanceLocked(c *tracked, sink *Sink, to State) {
 		t.finished = append(t.finished, c.number)
 		delete(t.byID, c.id)
 	}
-	if t.err == nil {
-		t.counts[before]--
-		t.counts[after]++
-	}
 	signal(t.source.changed)
+}
+
+// confirmLocked finishes a copy that a sink has accepted, or whose letter an operator has dropped.
+func (t *Term) confirmLocked(c *tracked, sink *Sink) {
+	c.bySink[slices.Index(t.source.sinks, sink)].isConfirmed = true
+	t.advanceLocked(c, sink, finished)
 }
 
 // applyLocked applies an outcome to the copies in its ranges.
 func (t *Term) applyLocked(o outcome) {
 	if t.writing != nil {
 		t.writing.outcomes = append(t.writing.outcomes, outcome{o.sink, o.kind, slices.Clone(o.ranges)})
+	}
+	if t.err != nil {
+		return
 	}
 	isOnPurpose := o.kind == tally.Expired || o.kind == tally.Discarded || o.kind == tally.OverLimit
 	for _, c := range t.unfinishedInLocked(o.sink, o.ranges) {
@@ -95,7 +103,7 @@ func (t *Term) unfinishedInLocked(sink *Sink, ranges tally.Ranges) (found []*tra
 			if !c.at.Before(r.To) {
 				break
 			}
-			if !c.isWithdrawn && c.bySink[of] != finished {
+			if !c.isWithdrawn && c.bySink[of].state != finished {
 				found = append(found, c)
 			}
 		}
@@ -109,8 +117,8 @@ func (t *Term) auditLocked(finishedBySink map[*Sink]tally.Ranges) {
 	for i, sink := range t.source.sinks {
 		passed := finishedBySink[sink]
 		for _, c := range t.inOrder {
-			wasSkipped := c.bySink[i] == Open && passed.Has(c.at)
-			hasLostLetter := c.bySink[i] == Held && !sink.letters.Has(c.id)
+			wasSkipped := c.bySink[i].state == Open && passed.Has(c.at)
+			hasLostLetter := c.bySink[i].state == Held && !sink.letters.Has(c.id)
 			if !c.isWithdrawn && (wasSkipped || hasLostLetter) {
 				t.endLocked(fmt.Errorf("%w: it is in neither the log nor the dead-letter queue", ErrCopyLost))
 				return

@@ -86,23 +86,15 @@ func (s *Sink) withdrawnDeadLetters() (ids []record.ID) {
 			ids = append(ids, id)
 		}
 	}
-	if len(ids) == 0 {
-		return nil
-	}
-	retried := s.retriedLetters()
-	ids = slices.DeleteFunc(ids, func(id record.ID) bool { return retried[deadletter.RefOf(id)] })
+	ids = slices.DeleteFunc(ids, s.retries)
 	slices.SortFunc(ids, func(a, b record.ID) int { return slices.Compare(a[:], b[:]) }) // so that a simulation repeats
 	return ids
 }
 
-// retriedLetters returns the letters that are not dead.
-func (s *Sink) retriedLetters() map[deadletter.Ref]bool {
-	found := map[deadletter.Ref]bool{}
-	s.letters.Waiting(func(ref deadletter.Ref, _ *deadletter.Letter) bool {
-		found[ref] = true
-		return false // the result would be sorted for nothing
-	})
-	return found
+// retries reports whether the sink has a letter with that id which is not dead.
+func (s *Sink) retries(id record.ID) bool {
+	kind, isThere := s.letters.KindOf(id)
+	return isThere && kind != deadletter.Dead
 }
 
 // forgetRemovedLocked forgets the withdrawn copies that are in neither the WAL nor the DLQ.

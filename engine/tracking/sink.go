@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -16,6 +17,7 @@ import (
 // Sink takes the reports of one sink's drain and account. It implements host.Copies.
 type Sink struct {
 	tracker *Tracker
+	name    string
 	sources record.SourceSet
 	letters *deadletter.Store
 
@@ -26,7 +28,8 @@ type Sink struct {
 	withdrawn         map[record.ID]wab.Position
 	hasUnknownLetters bool
 	hasNewlyWithdrawn bool
-	lostLetters       int64 // deadletter.Stats.Lost at the last call
+	lostLetters       int64     // deadletter.Stats.Lost at the last call
+	failingSince      time.Time // see Progress
 }
 
 // Among reports whether any of the records is a copy.
@@ -75,6 +78,61 @@ func (s *Sink) IsWithdrawn(r *record.Record) bool {
 	return s.termOfLocked(r, time.Now()) == nil
 }
 
+// KnownFailures returns the failure of each record that begins as parked or rejected, or nil if there is none.
+func (s *Sink) KnownFailures(records []record.Record) (failures []*host.Failure) {
+	s.tracker.mu.Lock()
+	defer s.tracker.mu.Unlock()
+	for i := range records {
+		past := s.knownFailureLocked(&records[i])
+		if past == nil {
+			continue
+		}
+		if failures == nil {
+			failures = make([]*host.Failure, len(records))
+		}
+		failures[i] = &host.Failure{Reason: past.Reason, Status: past.Status, IsParked: past.Fate == Parked}
+	}
+	return failures
+}
+
+func (s *Sink) knownFailureLocked(r *record.Record) *Past {
+	if !s.tracker.IsTracked(r.Source) {
+		return nil
+	}
+	term := s.tracker.byNumber[r.Source].lastingLocked()
+	if term == nil || !term.hasPasts {
+		return nil
+	}
+	c := term.byID[r.ID]
+	i := slices.Index(term.source.sinks, s)
+	if c == nil || i < 0 || !c.bySink[i].isSettled {
+		return nil
+	}
+	return c.bySink[i].failure
+}
+
+// AwaitPasts returns once the tracker knows the pasts of the records, or ctx is done. A drain can read a copy before its
+// append has registered it.
+func (s *Sink) AwaitPasts(ctx context.Context, records []record.Record) {
+	for _, source := range s.tracker.sources {
+		var unregistered <-chan struct{}
+		s.tracker.mu.Lock()
+		if term := source.lastingLocked(); term != nil && term.writing != nil && term.writing.hasPasts {
+			_, last, _ := s.places.Of(&records[len(records)-1].Coordinate)
+			if !last.Before(term.end) {
+				unregistered = term.writing.done
+			}
+		}
+		s.tracker.mu.Unlock()
+		if unregistered != nil {
+			select {
+			case <-unregistered:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
 // termOfLocked returns the term of a copy, or nil if the copy is withdrawn.
 func (s *Sink) termOfLocked(r *record.Record, now time.Time) *Term {
 	term := s.tracker.byNumber[r.Source].lastingLocked()
@@ -95,7 +153,8 @@ type sent struct {
 	copy  *tracked // nil if it is finished already, and sent again
 }
 
-// Sending returns nil if one of the records is withdrawn. Otherwise the call counts as in flight until ended is called.
+// Sending returns nil if one of the records is withdrawn, or has a known failure. Otherwise the call counts as in flight
+// until ended is called.
 func (s *Sink) Sending(ctx context.Context, records []record.Record) (ended func([]sinks.Outcome)) {
 	for {
 		copies, unregistered, ok := s.startCall(records)
@@ -129,7 +188,7 @@ func (s *Sink) startCall(records []record.Record) (copies []sent, unregistered <
 			continue
 		}
 		term := s.termOfLocked(r, now)
-		if term == nil {
+		if term == nil || s.knownFailureLocked(r) != nil {
 			return nil, nil, false
 		}
 		_, at, _ := s.places.Of(&r.Coordinate)
@@ -147,13 +206,26 @@ func (s *Sink) startCall(records []record.Record) (copies []sent, unregistered <
 func (s *Sink) endCall(copies []sent, outcomes []sinks.Outcome) {
 	s.tracker.mu.Lock()
 	defer s.tracker.mu.Unlock()
+	hasAccepted := false
+	var failure *Past
 	for _, c := range copies {
-		isAccepted := outcomes != nil && outcomes[c.index].Verdict == sinks.Delivered
-		if isAccepted && c.copy != nil {
-			c.term.advanceLocked(c.copy, s, finished)
+		switch {
+		case outcomes == nil || c.copy == nil:
+		case outcomes[c.index].Verdict == sinks.Delivered:
+			hasAccepted = true
+			c.term.confirmLocked(c.copy, s)
 			c.term.compactLocked()
+		case !c.copy.bySink[slices.Index(c.term.source.sinks, s)].isSettled:
+			failure = failureOf(outcomes[c.index], failure)
+			c.copy.bySink[slices.Index(c.term.source.sinks, s)].failure = failure
 		}
 		c.term.source.callEndedLocked()
+	}
+	switch {
+	case hasAccepted:
+		s.failingSince = time.Time{}
+	case failure != nil && s.failingSince.IsZero():
+		s.failingSince = time.Now()
 	}
 }
 
@@ -187,7 +259,7 @@ func (s *Sink) Dropping(letters []record.Coordinate) {
 	for _, term := range s.tracker.termsOfLocked(s) {
 		for i := range letters {
 			if c := term.byID[letters[i].ID]; c != nil {
-				term.advanceLocked(c, s, finished)
+				term.confirmLocked(c, s)
 			}
 		}
 		term.compactLocked()

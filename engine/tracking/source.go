@@ -15,11 +15,14 @@ type Options struct {
 	// FinishesGivenUp makes a copy finished at a sink that gives it up on purpose: by a discard, for its age or at the
 	// limit of the backlog. Otherwise that ends the term, so the source stores the original again.
 	FinishesGivenUp bool
+	// Window limits the open copies. 0 means DefaultWindow.
+	Window int
 }
 
 // Source is a source's access to its copies. It is safe for concurrent use.
 type Source struct {
 	opts        Options
+	wal         *wab.Log
 	log         *wab.Shard
 	run         uint64 // of the log
 	sinks       []*Sink
@@ -43,6 +46,51 @@ func (s *Source) Begin(until time.Time) *Term {
 	}
 	s.term = newTerm(s, stats.Shard, stats.Appended, until)
 	return s.term
+}
+
+// End ends the present term, if there is one.
+func (s *Source) End() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.term != nil {
+		s.term.endLocked(ErrEnded)
+	}
+}
+
+// Sinks returns the names of the sinks that take the source.
+func (s *Source) Sinks() (names []string) {
+	for _, sink := range s.sinks {
+		names = append(names, sink.name)
+	}
+	return names
+}
+
+// Progress describes one sink of a source.
+type Progress struct {
+	// Unfinished counts the copies of the present term that the sink lacks, except its dead letters.
+	Unfinished int
+	// FailingSince is when a call with copies first failed after the last one that was accepted, or zero.
+	FailingSince time.Time
+}
+
+// Progress returns an element for each of Sinks. It visits every copy, but does no I/O.
+func (s *Source) Progress() []Progress {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := make([]Progress, len(s.sinks))
+	for i, sink := range s.sinks {
+		all[i].FailingSince = sink.failingSince
+		if s.lastingLocked() == nil {
+			continue
+		}
+		for _, c := range s.term.inOrder {
+			isWaiting := c.bySink[i].state == Open || c.bySink[i].state == Held && sink.retries(c.id)
+			if isWaiting && !c.isWithdrawn {
+				all[i].Unfinished++
+			}
+		}
+	}
+	return all
 }
 
 // Changed is signalled when a copy is finished or held, and when a term ends.

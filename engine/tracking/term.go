@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/wab/record"
@@ -27,20 +26,23 @@ type Term struct {
 	start  wab.Position // the source's earlier records of this run belong to other terms
 
 	// Guarded by source.mu:
-	until    time.Time
-	err      error // why it has ended
-	next     Number
-	byID     map[record.ID]*tracked // the copies that are not gone
-	inOrder  []*tracked             // the same, and some that are gone
-	counts   [finished + 1]int      // of byID, by state
-	finished []Number               // that the source has not taken
-	end      wab.Position           // after the last copy that is registered
-	writing  *write                 // nil between the appends
+	until     time.Time
+	err       error // why it has ended
+	next      Number
+	byID      map[record.ID]*tracked // the copies that are not gone
+	inOrder   []*tracked             // the same, and some that are gone; it outlasts the term
+	counts    [finished + 1]int      // of byID, by state
+	openBytes int64                  // of the open copies
+	hasPasts  bool                   // a copy has begun as parked or rejected
+	finished  []Number               // that the source has not taken
+	end       wab.Position           // after the last copy that is registered
+	writing   *write                 // nil between the appends
 }
 
 // write is an Append in progress. The drains can read its records before it has registered them.
 type write struct {
-	done chan struct{}
+	done     chan struct{}
+	hasPasts bool
 	// outcomes has what the sinks have counted meanwhile, which may concern those records.
 	outcomes []outcome
 }
@@ -52,8 +54,13 @@ func newTerm(s *Source, shard int, start wab.Position, until time.Time) *Term {
 // Append stores a copy of each payload, without a sync, and returns the number of the first. Calls must not overlap.
 // After an error, none of the payloads is sent. The term goes on only if the WAL has refused them all, as a full one
 // does.
-func (t *Term) Append(payloads ...[]byte) (first Number, err error) {
-	if err := t.beginWrite(); err != nil {
+func (t *Term) Append(payloads ...[]byte) (first Number, err error) { return t.Continue(payloads, nil) }
+
+// Continue is like Append for originals that have been sent before. Unless pasts is nil, it has an element for each
+// payload: nil, or a Past for each of Source.Sinks. A sink does not get a copy that it has confirmed, and a copy that
+// is parked or rejected goes to its DLQ without a call. The term keeps the elements.
+func (t *Term) Continue(payloads [][]byte, pasts [][]Past) (first Number, err error) {
+	if err := t.beginWrite(slices.ContainsFunc(pasts, func(p []Past) bool { return p != nil })); err != nil {
 		return 0, err
 	}
 	ticket, refusal := t.source.log.AppendFrom(t.source.opts.Source, record.Buffered, payloads...)
@@ -62,7 +69,7 @@ func (t *Term) Append(payloads ...[]byte) (first Number, err error) {
 		err = ticket.Wait()
 	}
 	if refusal == nil && err == nil {
-		copies = t.copiesOf(&ticket, payloads)
+		copies = t.copiesOf(&ticket, payloads, pasts)
 	}
 
 	t.source.mu.Lock()
@@ -79,11 +86,11 @@ func (t *Term) Append(payloads ...[]byte) (first Number, err error) {
 	return first, refusal
 }
 
-func (t *Term) beginWrite() error {
+func (t *Term) beginWrite(hasPasts bool) error {
 	t.source.mu.Lock()
 	defer t.source.mu.Unlock()
 	if t.err == nil {
-		t.writing = &write{done: make(chan struct{})}
+		t.writing = &write{done: make(chan struct{}), hasPasts: hasPasts}
 	}
 	return t.err
 }
@@ -97,9 +104,9 @@ func (t *Term) endWriteLocked() {
 	close(ended.done)
 }
 
-func (t *Term) copiesOf(ticket *wab.Ticket, payloads [][]byte) []tracked {
+func (t *Term) copiesOf(ticket *wab.Ticket, payloads [][]byte, pasts [][]Past) []tracked {
 	sinks := len(t.source.sinks)
-	states := make([]State, sinks*len(payloads))
+	states := make([]atSink, sinks*len(payloads))
 	copies := make([]tracked, len(payloads))
 	var places account.Places
 	for i, payload := range payloads {
@@ -107,7 +114,12 @@ func (t *Term) copiesOf(ticket *wab.Ticket, payloads [][]byte) []tracked {
 		where.Segment, where.Index = ticket.Coordinate(i)
 		_, at, _ := places.Of(&where)
 		id := record.ComputeID(where.Segment, where.Index, payload)
-		copies[i] = tracked{id: id, at: at, bySink: states[i*sinks : (i+1)*sinks]}
+		copies[i] = tracked{id: id, at: at, bytes: len(payload), bySink: states[i*sinks : (i+1)*sinks]}
+	}
+	for i, ofSinks := range pasts {
+		for sink := range ofSinks {
+			copies[i].bySink[sink] = ofSinks[sink].start()
+		}
 	}
 	return copies
 }
@@ -116,13 +128,24 @@ func (t *Term) registerLocked(c *tracked) {
 	c.number = t.next
 	t.next++
 	t.end = wab.Position{Segment: c.at.Segment, Index: c.at.Index + 1}
+	for i, sink := range t.source.sinks {
+		if c.bySink[i].isConfirmed {
+			sink.withdrawn[c.id] = c.at
+		}
+		t.hasPasts = t.hasPasts || c.bySink[i].isSettled
+	}
+	if c.isGone() {
+		t.finished = append(t.finished, c.number)
+		signal(t.source.changed)
+		return
+	}
+	t.inOrder = append(t.inOrder, c)
 	if t.err != nil {
 		t.noteWithdrawnLocked(c)
 		return
 	}
 	t.byID[c.id] = c
-	t.inOrder = append(t.inOrder, c)
-	t.counts[Open]++
+	t.countLocked(c, 1)
 }
 
 // Extend changes the time after which no call starts. It reports whether the term still lasts, which it does even after
@@ -148,6 +171,9 @@ func (t *Term) TakeFinished() []Number {
 func (t *Term) Withdraw(numbers ...Number) {
 	t.source.mu.Lock()
 	defer t.source.mu.Unlock()
+	if t.err != nil {
+		return
+	}
 	for _, number := range numbers {
 		i, found := slices.BinarySearchFunc(t.inOrder, number, func(c *tracked, n Number) int {
 			return cmp.Compare(c.number, n)
@@ -156,7 +182,7 @@ func (t *Term) Withdraw(numbers ...Number) {
 			continue
 		}
 		c := t.inOrder[i]
-		t.counts[c.state()]--
+		t.countLocked(c, -1)
 		delete(t.byID, c.id)
 		c.isWithdrawn = true
 		t.noteWithdrawnLocked(c)
@@ -189,11 +215,8 @@ func (t *Term) Counts() (open, held int) {
 func (t *Term) Unfinished() []Copy {
 	t.source.mu.Lock()
 	defer t.source.mu.Unlock()
-	var retried []map[deadletter.Ref]bool // by sink
-	if t.counts[Held] > 0 {
-		for _, sink := range t.source.sinks {
-			retried = append(retried, sink.retriedLetters())
-		}
+	if t.err != nil {
+		return nil
 	}
 	all := make([]Copy, 0, len(t.byID))
 	for _, c := range t.inOrder {
@@ -201,8 +224,8 @@ func (t *Term) Unfinished() []Copy {
 			continue
 		}
 		state := c.state()
-		isRetried := func(letters map[deadletter.Ref]bool) bool { return letters[deadletter.RefOf(c.id)] }
-		if state == Held && !slices.ContainsFunc(retried, isRetried) {
+		isRetried := func(sink *Sink) bool { return sink.retries(c.id) }
+		if state == Held && !slices.ContainsFunc(t.source.sinks, isRetried) {
 			state = Dead
 		}
 		all = append(all, Copy{Number: c.number, State: state})
@@ -214,14 +237,15 @@ func (t *Term) endLocked(why error) {
 	if t.err != nil {
 		return
 	}
-	t.err = why
 	for _, c := range t.inOrder {
 		if !c.isGone() {
+			t.settleLocked(c)
 			t.noteWithdrawnLocked(c)
 		}
 	}
+	t.err = why
 	t.byID = nil
-	t.inOrder = nil
+	t.openBytes = 0
 	clear(t.counts[:])
 	signal(t.source.changed)
 }
@@ -229,7 +253,7 @@ func (t *Term) endLocked(why error) {
 // noteWithdrawnLocked tells the sinks that still have c to remove it.
 func (t *Term) noteWithdrawnLocked(c *tracked) {
 	for i, sink := range t.source.sinks {
-		if c.bySink[i] != finished {
+		if c.bySink[i].state != finished {
 			sink.withdrawn[c.id] = c.at
 			sink.hasNewlyWithdrawn = true
 		}
@@ -239,7 +263,7 @@ func (t *Term) noteWithdrawnLocked(c *tracked) {
 
 // compactLocked frees the copies that are gone, once they are the majority.
 func (t *Term) compactLocked() {
-	if len(t.inOrder) > 2*len(t.byID) {
+	if t.err == nil && len(t.inOrder) > 2*len(t.byID) {
 		t.inOrder = slices.DeleteFunc(t.inOrder, (*tracked).isGone)
 	}
 }

@@ -26,8 +26,8 @@ type Tracker struct {
 }
 
 // AddSink adds a sink that takes those sources.
-func (t *Tracker) AddSink(sources record.SourceSet, letters *deadletter.Store) *Sink {
-	s := &Sink{tracker: t, sources: sources, letters: letters, withdrawn: map[record.ID]wab.Position{}}
+func (t *Tracker) AddSink(name string, sources record.SourceSet, letters *deadletter.Store) *Sink {
+	s := &Sink{tracker: t, name: name, sources: sources, letters: letters, withdrawn: map[record.ID]wab.Position{}}
 	t.sinks = append(t.sinks, s)
 	return s
 }
@@ -40,8 +40,8 @@ func (t *Tracker) AddSource(log *wab.Log, o Options) *Source {
 		t.withdrawals = make(chan struct{}, 1)
 	}
 	s := &Source{
-		opts: o, log: log.Writable()[0], run: log.Run(), changed: make(chan struct{}, 1), withdrawals: t.withdrawals,
-		mu: &t.mu,
+		opts: o, wal: log, log: log.Writable()[0], run: log.Run(), changed: make(chan struct{}, 1),
+		withdrawals: t.withdrawals, mu: &t.mu,
 	}
 	for _, sink := range t.sinks {
 		if sink.sources.Has(o.Source) {

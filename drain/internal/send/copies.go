@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -18,6 +19,21 @@ func (s *Sender) Withdrawn(records []record.Record) []bool {
 		return nil
 	}
 	return s.Copies.Withdrawn(records)
+}
+
+// KnownFailures is like host.Copies.KnownFailures.
+func (s *Sender) KnownFailures(records []record.Record) []*host.Failure {
+	if !s.hasCopies(records) {
+		return nil
+	}
+	return s.Copies.KnownFailures(records)
+}
+
+// AwaitPasts is like host.Copies.AwaitPasts.
+func (s *Sender) AwaitPasts(ctx context.Context, records []record.Record) {
+	if s.hasCopies(records) {
+		s.Copies.AwaitPasts(ctx, records)
+	}
 }
 
 // Reread returns the sources that store their originals again after a discard.

@@ -37,6 +37,7 @@
 //	blocked    ready      it has become the first of its key
 //	blocked    storing    its key is stuck, and it is spilled
 //	ready      storing    it is spilled, for a stalled lane or a busy key, or the operator sets it aside
+//	ready      storing    it is a copy whose source knows that it is parked or dead
 //	sending    delivered  the sink accepts it
 //	sending    ready      it is retried, its request is bisected, or the sink did not get to it
 //	sending    storing    it is to be parked, or the sink has named it as bad

@@ -128,9 +128,9 @@ func (w *pending) followsEarlierRun(l *lane.Lane) bool {
 }
 
 // expire acknowledges and counts the records of p that are withdrawn or too old, and reports whether there were any.
-// The others return to the outbox as a ready sub-batch.
+// The others return to the outbox as a ready sub-batch. It also takes out the known failures, which need no call either.
 func (w *pending) expire(p *subBatch, now time.Time) bool {
-	if w.withdraw(p) {
+	if w.withdraw(p) || w.storeKnownFailures(p, now) {
 		return true
 	}
 	kept := w.expiry.Keep(p.List, now)

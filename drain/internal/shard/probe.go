@@ -106,6 +106,9 @@ func (r *prober) load(l *lane.Lane) {
 		return err
 	}, func(error) { // the batcher reports a read error when it gets there
 		found = r.pending.withoutWithdrawn(found)
+		if r.sender.KnownFailures(found.Records) != nil {
+			found = source.List{}
+		}
 		l.ProbeRead(r.pending.expiry.Keep(found, time.Now()))
 	})
 }

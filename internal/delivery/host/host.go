@@ -43,9 +43,21 @@ type Copies interface {
 	Withdrawn(records []record.Record) []bool
 	// IsWithdrawn is like Withdrawn for one record, which need not be a copy.
 	IsWithdrawn(r *record.Record) bool
+	// KnownFailures returns, for each record that goes to the dead-letter queue without a call, why it does. It returns
+	// nil if there is none, and does not block.
+	KnownFailures(records []record.Record) []*Failure
+	// AwaitPasts blocks until Withdrawn and KnownFailures know records that have just been read, or ctx is done.
+	AwaitPasts(ctx context.Context, records []record.Record)
 	// Reread returns the sources that store their originals again after a discard, which so loses nothing of theirs.
 	Reread() []record.Source
 	// Sending comes before a call to the sink, and may block until ctx is done. If it returns nil, the call must not be
 	// made. Otherwise the caller passes the outcomes to ended, or nil if there are no valid ones.
 	Sending(ctx context.Context, records []record.Record) (ended func([]sinks.Outcome))
+}
+
+// Failure is what an earlier copy of a record has met at a sink.
+type Failure struct {
+	Reason   string
+	Status   int
+	IsParked bool // otherwise it is dead
 }
