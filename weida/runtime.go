@@ -208,6 +208,13 @@ func (l *Listener) BindUnix(path string) (*Binding, error) {
 	return l.bindLocal(path, SchemeUnix, socket, err)
 }
 
+// BindUnixListener is like BindUnix for a socket that the caller has opened, and whose Accept returns a *net.UnixConn.
+// The caller is responsible for its permissions. The binding closes it.
+func (l *Listener) BindUnixListener(opened net.Listener) (*Binding, error) {
+	socket, err := localtransport.ServeUnix(opened, l.host.Options.Local())
+	return l.bindLocal(opened.Addr().String(), SchemeUnix, socket, err)
+}
+
 // BindPipe listens on a Windows named pipe that only the current user on this machine can open. The
 // name is 1 to 256 bytes long and must not contain backslashes, slashes or at signs. Peers dial
 // weida+pipe://name/path and are identified by the OS. On other platforms it returns

@@ -12,6 +12,8 @@ tests:
         values: 1x10 0x10
       - series: 'weida_queue_store_failing{job="weida",instance="a",queue="/q"}'
         values: 0x10 1x10
+      - series: 'weida_queue_unacknowledged_lost_messages{job="weida",instance="a",queue="/q"}'
+        values: 0x10 9x10
       - series: 'weida_queue_delivery_stalled{job="weida",instance="a",queue="/q"}'
         values: 0x10 1x10
       - series: 'weida_queue_oldest_message_age_seconds{job="weida",instance="a",queue="/exited"}'
@@ -39,6 +41,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeidaDown"}', value: 1}
           - {labels: '{alertname="WeidaStoreFailing"}', value: 1}
+          - {labels: '{alertname="WeidaMessagesLost"}', value: 1}
           - {labels: '{alertname="WeidaDeliveryStalled"}', value: 1}
           - {labels: '{alertname="WeidaMessagesOld"}', value: 1}
           - {labels: '{alertname="WeidaConnectorDegraded"}', value: 1}

@@ -38,6 +38,17 @@ groups:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md
           summary: "queue {{ $labels.queue }} cannot store messages"
           description: "The disk is full, failing or hung. Run weida queue list for the cause."
+      - alert: WeidaMessagesLost
+        expr: >-
+          weida_queue_unacknowledged_lost_messages > 0
+          or (last_over_time(weida_queue_unacknowledged_lost_messages[5m]) > 0 and on (job, instance) up == 0)
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md#lost-messages
+          summary: "queue {{ $labels.queue }} has lost {{ $value }} messages to damage"
+          description: "Check the disk, and send the messages again if you can. Then run weida queue acknowledge."
       - alert: WeidaDeliveryStalled
         # After a start, the broker needs a minute to notice a stall again. The last part bridges that in a restart loop.
         expr: >-
@@ -51,7 +62,7 @@ groups:
         annotations:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/weida/broker.md#stalls
           summary: "delivery from queue {{ $labels.queue }} is stalled"
-          description: "A consumer has stopped, or dead letters cannot move. Run weida queue list for the cause."
+          description: "A consumer has stopped, or dead letters cannot move. Run weida queue list for the cause. If a job may take this long, set the queue's settle_timeout."
       # A queue that has had no consumer for most of the last day has none on purpose.
       - alert: WeidaMessagesOld
         expr: >-

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -33,8 +34,30 @@ func (s *queueServer) readBacklog(after Seq) ([]Stored, error) {
 func (s *queueServer) logLossLocked() {
 	if n := s.q.lost - s.lostLogged; n > 0 {
 		s.lostLogged = s.q.lost
-		s.log.Error("messages are lost: their part of the log is damaged", "messages", n)
+		s.log.Error("messages are lost: their part of the log is damaged", "messages", n,
+			"hint", "send them again if you can, and then run weida queue acknowledge")
 	}
+}
+
+// lossKeeper is a Backlog whose count of lost messages lasts until it is acknowledged.
+type lossKeeper interface {
+	AcknowledgeLoss() (uint64, error)
+}
+
+// AcknowledgeLoss stores that an operator knows of the messages that the queue at path has lost. It returns their
+// number, which was QueueStats.UnacknowledgedLost.
+func (b *Broker) AcknowledgeLoss(path string) (uint64, error) {
+	s := b.byPath[path]
+	if s == nil {
+		return 0, fmt.Errorf("there is no queue %q", path)
+	}
+	keeper, keepsLosses := s.q.backlog.(lossKeeper)
+	if !keepsLosses {
+		return 0, nil
+	}
+	s.storeMu.Lock()
+	defer s.storeMu.Unlock()
+	return keeper.AcknowledgeLoss()
 }
 
 // pageIn reads the messages that the queue wants. Only storeLoop calls it, so nothing is stored meanwhile.

@@ -29,6 +29,9 @@ type QueueOptions struct {
 	Path string
 	// Publish and Consume authorize a peer. A nil function allows every peer that can connect.
 	Publish, Consume func(weida.PeerIdentity) bool
+	// ReportsOwnStalls, if not nil, selects the consumers that QueueStats.DeliveryStall leaves out, because
+	// something else reports when they stop.
+	ReportsOwnStalls func(weida.PeerIdentity) bool
 	// Config sets the queue's limits.
 	Config Config
 	// Store persists the queue; nil means a Memory. The broker loads it and appends to it. The
@@ -180,6 +183,9 @@ type QueueStats struct {
 	// OldestAge is how long the oldest message has been in the queue, in whole seconds, even if it is still
 	// being stored. If its store keeps no times, it counts from the broker's start.
 	OldestAge time.Duration
+	// Lost counts the messages that damage to the store has ever destroyed, and UnacknowledgedLost those since the
+	// last call of AcknowledgeLoss.
+	Lost, UnacknowledgedLost uint64
 }
 
 // Totals counts messages since Serve began.
@@ -218,6 +224,9 @@ func (b *Broker) Stats(path string) (QueueStats, bool) {
 		Stats: st, Totals: s.totals, Admitting: len(s.admitting), StoreError: err, Delayed: s.q.count[delayed],
 		DeadLetter: s.deadLetterPath, DeliveryStall: deliveryStall,
 	}
+	stored := s.q.summary()
+	stats.Lost = stored.Lost
+	stats.UnacknowledgedLost = stored.Lost - stored.Acknowledged
 	if st.Messages > 0 {
 		arrived := cmp.Or(s.q.oldestArrival(), s.started.Unix())
 		stats.OldestAge = time.Duration(max(0, time.Now().Unix()-arrived)) * time.Second

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
@@ -12,8 +13,9 @@ import (
 //
 //   - A subscription owes a report. Each is followed by itself, so that a busy consumer hides no hung one.
 //   - Messages are ready, and every subscription is silent or without credit.
-//   - Messages are ready, and the last consumer has crashed or timed out. A queue whose consumers have left in good
-//     order, or that never had one, has none on purpose.
+//   - Messages wait, the last consumer has crashed or timed out, and no message was settled since. So a consumer that
+//     crashes after each restart does not end the wait. A queue whose consumers have left in good order, or that never
+//     had one, has none on purpose.
 //
 // It measures time in looks, as the watch does, and so adds nothing to the path of a message.
 type consumerWait struct {
@@ -21,10 +23,26 @@ type consumerWait struct {
 	debts map[Key]debt
 	// since is the look at which the present wait began, or 0 if there is none.
 	since uint64
-	// usual is about the longest that a report has lately taken, in looks.
+	// usual is about the longest that one of the last few reports has taken, in looks.
 	usual uint64
-	// lostLast is set if the subscription that ended last was cut off.
-	lostLast bool
+	// longest is the most that a report has taken in this period of rememberedFor, and in the one before.
+	longest [2]uint64
+	// lostLast is set if the last consumer has crashed. settledThen is Totals.Settled at that time.
+	lostLast    bool
+	settledThen uint64
+}
+
+const (
+	// A long job raises the time that a handler may take for at least rememberedFor. Beyond maxRemembered, it may just
+	// as well have been a hang.
+	rememberedFor = 7 * 24 * time.Hour
+	maxRemembered = time.Hour
+)
+
+// lastHasLeft notes that the queue has no subscription any more. settled is Totals.Settled.
+func (w *consumerWait) lastHasLeft(hasCrashed bool, settled uint64) {
+	w.lostLast = hasCrashed
+	w.settledThen = settled
 }
 
 // debt is a report that a subscription owes.
@@ -33,10 +51,17 @@ type debt struct {
 	reports uint64 // of the subscription, at that look
 }
 
-// look returns the work of the stage, and the consumer that has owed a report for longest, or 0.
-func (w *consumerWait) look(q *Queue) (work stages.Work, slowest ConsumerID) {
+// look returns the work of the stage, and the consumer that has owed a report for longest, or 0. subs has the
+// subscriptions to follow, and settled is Totals.Settled.
+func (w *consumerWait) look(q *Queue, subs []*subscription, settled uint64) (work stages.Work, slowest ConsumerID) {
 	w.looks++
-	hasHeard := w.updateDebts(q.subs)
+	if w.looks%uint64(rememberedFor/beat.Interval) == 0 {
+		w.longest = [2]uint64{0, w.longest[0]}
+	}
+	if settled != w.settledThen {
+		w.lostLast = false
+	}
+	hasHeard := w.updateDebts(subs)
 	oldest := uint64(0)
 	for key, d := range w.debts {
 		if oldest == 0 || d.since < oldest {
@@ -44,18 +69,31 @@ func (w *consumerWait) look(q *Queue) (work stages.Work, slowest ConsumerID) {
 			slowest = key.Consumer
 		}
 	}
+	hasUndelivered := q.count[ready]+q.count[due]+q.count[delayed]+q.cold > 0
+	nobodyIsLeft := w.lostLast && len(q.subs) == 0 && hasUndelivered
+	awaitsRecovery := w.lostLast && (nobodyIsLeft || oldest > 0 || q.count[delayed] > 0)
+	followsAll := len(subs) == len(q.subs)
 	switch {
+	case awaitsRecovery:
+		w.since = cmp.Or(w.since, w.looks)
 	case oldest > 0:
 		w.since = oldest
-	case !w.nobodyTakes(q):
+	case !followsAll || !nobodyAsks(q):
 		w.since = 0
 	case w.since == 0 || hasHeard: // otherwise the wait goes on, as when a frozen consumer's link times out
 		w.since = w.looks
 	}
-	// A handler may take as long as the queue's setting allows, or twice as long as it has lately taken.
-	allowed := max(q.config.SettleTimeout, 2*time.Duration(w.usual)*beat.Interval)
-	linger := max(0, allowed-stages.Consumer.Limit())
-	return stages.Work{Waiting: w.since > 0, Finished: w.since, Linger: linger}, slowest
+	work = stages.Work{Waiting: w.since > 0, Finished: w.since}
+	if !nobodyIsLeft {
+		work.Linger = max(0, w.allowedTime(q)-stages.Consumer.Limit())
+	}
+	return work, slowest
+}
+
+// allowedTime is what a handler may take: the queue's setting, or twice as long as it has taken before.
+func (w *consumerWait) allowedTime(q *Queue) time.Duration {
+	occasional := min(time.Duration(max(w.longest[0], w.longest[1]))*beat.Interval, maxRemembered)
+	return max(q.config.SettleTimeout, 2*time.Duration(w.usual)*beat.Interval, 2*occasional)
 }
 
 // updateDebts reports whether a subscription has paid a debt since the last look.
@@ -67,6 +105,7 @@ func (w *consumerWait) updateDebts(subs []*subscription) (hasHeard bool) {
 		if paid {
 			hasHeard = true
 			w.usual = max(w.looks-d.since, w.usual*3/4)
+			w.longest[0] = max(w.looks-d.since, w.longest[0])
 		}
 		if !owed || paid {
 			d = debt{since: w.looks, reports: s.reports}
@@ -79,12 +118,10 @@ func (w *consumerWait) updateDebts(subs []*subscription) (hasHeard bool) {
 	return hasHeard
 }
 
-func (w *consumerWait) nobodyTakes(q *Queue) bool {
-	if q.count[ready]+q.count[due]+q.cold == 0 {
+// nobodyAsks reports whether messages are ready, and each of the queue's subscriptions is silent or without credit.
+func nobodyAsks(q *Queue) bool {
+	if q.count[ready]+q.count[due]+q.cold == 0 || len(q.subs) == 0 {
 		return false
-	}
-	if len(q.subs) == 0 {
-		return w.lostLast
 	}
 	for _, s := range q.subs {
 		if !s.silent && s.delivered < s.limit {

@@ -24,11 +24,16 @@ type consumer struct {
 	wake    chan struct{} // capacity 1; signals that queue may be non-empty
 	cancel  context.CancelFunc
 	batches bool // it is a hub, and takes many messages in one transfer
+	// reportsOwnStalls is the result of QueueOptions.ReportsOwnStalls.
+	reportsOwnStalls bool
 
 	// Guarded by queueServer.mu.
 	queue    []Delivery
 	watched  map[*weida.Cursors]*sent // deliveries awaiting a report
 	replaced bool                     // the consumer has subscribed on a newer link
+	// lastEnded is the id of its newest transfer with an outcome, and hasFailed is true if that was a failure.
+	lastEnded uint64
+	hasFailed bool
 
 	// Also guarded by queueServer.mu: the link is not responding, or the consumer that a cluster node relays is not.
 	linkSilent, relaySilent bool
@@ -36,11 +41,32 @@ type consumer struct {
 
 func (c *consumer) silent() bool { return c.linkSilent || c.relaySilent }
 
-// wasCutOffLocked reports whether a consumer that is gone has timed out, or has crashed at work.
-func (c *consumer) wasCutOffLocked() bool {
-	closesClearly := c.group != 0 // see weida.Consumer.Abandoned
-	hasCrashed := closesClearly && c.link.Interrupted() && !c.link.Abandoned()
-	return c.link.TimedOut() || hasCrashed && len(c.watched) > 0
+// noteOutcomeLocked records how a transfer has ended. Reports may be read out of order.
+func (c *consumer) noteOutcomeLocked(transfer *weida.Cursors, hasFailed bool) {
+	if id := uint64(transfer.ID()); id >= c.lastEnded {
+		c.lastEnded = id
+		c.hasFailed = hasFailed
+	}
+}
+
+// hasCrashedLocked reports whether a consumer that leaves has timed out, or has failed at its last delivery. wasAtWork
+// is true if its departure has made a delivery fail.
+func (c *consumer) hasCrashedLocked(wasAtWork bool) bool {
+	if c.reportsOwnStalls || c.replaced {
+		return false
+	}
+	// A consumer without a group may close a network link in the same way whether or not it is at work. On a socket,
+	// it unsubscribes first.
+	_, isLocal := c.link.Peer().LocalUser()
+	closesClearly := c.group != 0
+	return c.link.TimedOut() || c.hasFailed || wasAtWork && (closesClearly || isLocal)
+}
+
+// noteDepartureLocked follows the end of some subscriptions of c.
+func (s *queueServer) noteDepartureLocked(c *consumer, wasAtWork bool) {
+	if len(s.q.subs) == 0 {
+		s.stages.consumers.lastHasLeft(c.hasCrashedLocked(wasAtWork), s.totals.Settled)
+	}
 }
 
 // sent is a transfer that has been opened.
@@ -90,14 +116,14 @@ func (s *queueServer) handleSubscription(ctx context.Context, e *weida.Subscript
 		case weida.Granted:
 			s.grantLocked(key, e.Limit)
 		case weida.Unsubscribed:
-			s.stages.consumers.lostLast = false
 			s.releaseLocked(c, func(k Key) bool { return k == key })
 			q.Unsubscribe(key)
+			s.noteDepartureLocked(c, false)
 			c.unwatchLocked(e.Filter)
 		case weida.ConsumerGone:
-			s.stages.consumers.lostLast = c.wasCutOffLocked()
-			s.releaseLocked(c, func(k Key) bool { return k.Consumer == c.id })
+			wasAtWork := s.releaseLocked(c, func(k Key) bool { return k.Consumer == c.id })
 			q.Close(c.id)
+			s.noteDepartureLocked(c, wasAtWork)
 			c.cancel()
 			delete(s.consumers, e.Consumer)
 			delete(s.byID, c.id)
@@ -133,6 +159,7 @@ func (s *queueServer) consumerLocked(ctx context.Context, link *weida.Consumer) 
 	c = &consumer{id: s.lastID, link: link, wake: make(chan struct{}, 1), watched: map[*weida.Cursors]*sent{}}
 	c.batches = link.Has(uplink.TakesDeliveries)
 	c.group = link.Group()
+	c.reportsOwnStalls = s.reportsOwnStalls != nil && s.reportsOwnStalls(link.Peer())
 	ctx, c.cancel = context.WithCancel(ctx)
 	s.consumers[link], s.byID[c.id] = c, c
 	s.work.Go(func() { s.writeLoop(ctx, c) })
@@ -169,11 +196,14 @@ func (c *consumer) gone() bool {
 	}
 }
 
-// releaseLocked decides the outcome of each delivery to subscriptions of c that are about to end.
-func (s *queueServer) releaseLocked(c *consumer, match func(Key) bool) {
+// releaseLocked decides the outcome of each delivery to subscriptions of c that are about to end. It reports
+// whether c had begun on one, which thus has failed.
+func (s *queueServer) releaseLocked(c *consumer, match func(Key) bool) (wasAtWork bool) {
 	s.applyReportsLocked(c, match)
 	s.returnUnsentLocked(c, match)
-	s.totals.Requeued += s.q.excuse(match, s.begunLocked(c, match))
+	begun := s.begunLocked(c, match)
+	s.totals.Requeued += s.q.excuse(match, begun)
+	return begun != 0
 }
 
 // begunLocked returns the message that c is taken to have begun on, or 0 if there is none
@@ -229,8 +259,9 @@ func (s *queueServer) applyReportsLocked(c *consumer, match func(Key) bool) {
 		finished := cursors.Finished() // first, because the offset is final only then
 		if n, ok := cursors.Offset(weida.LevelProcessed); ok && n >= d.bytes {
 			s.settleLocked(d.all...)
+			c.noteOutcomeLocked(cursors, false)
 		} else if finished {
-			s.unprocessedLocked(d, cursors)
+			s.unprocessedLocked(c, d, cursors)
 		}
 	}
 }
@@ -247,11 +278,15 @@ func (s *queueServer) settleLocked(all ...Delivery) {
 
 // unprocessedLocked ends a transfer whose report has ended without settling it. A rejection needs a
 // dead-letter queue, since the broker never drops a message, and cannot say which message of a batch it means.
-func (s *queueServer) unprocessedLocked(d *sent, report *weida.Cursors) {
+func (s *queueServer) unprocessedLocked(c *consumer, d *sent, report *weida.Cursors) {
 	canReject := s.takeDeadLetter != nil && len(d.all) == 1
 	if canReject && report.Rejected() {
 		s.q.reject(d.Delivery)
+		c.noteOutcomeLocked(report, false)
 		return
+	}
+	if s.q.outstanding(d.Delivery) { // otherwise the queue has taken it back, as it does with a prefetched message
+		c.noteOutcomeLocked(report, true)
 	}
 	s.returnedLocked(d.all)
 }
@@ -442,8 +477,9 @@ func (s *queueServer) watch(ctx context.Context, c *consumer, d *sent, cursors *
 		delete(c.watched, cursors)
 		if err == nil {
 			s.settleLocked(d.all...)
+			c.noteOutcomeLocked(cursors, false)
 		} else {
-			s.unprocessedLocked(d, cursors)
+			s.unprocessedLocked(c, d, cursors)
 		}
 		q.heard(d.Key)
 	})

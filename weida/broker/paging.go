@@ -53,6 +53,14 @@ func resumeQueue(c Config, b Backlog) (*Queue, error) {
 	return q, nil
 }
 
+// summary returns the totals of the backlog, which are zero if there is none.
+func (q *Queue) summary() Summary {
+	if q.backlog == nil {
+		return Summary{}
+	}
+	return q.backlog.Summary()
+}
+
 // memory returns about what the messages in a state take.
 func (q *Queue) memory(s state) int { return q.bodies[s] + q.count[s]*MessageCharge }
 

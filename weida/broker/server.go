@@ -30,18 +30,20 @@ type queueServer struct {
 	deadLetterPath string
 	publish        func(weida.PeerIdentity) bool
 	consume        func(weida.PeerIdentity) bool
-	peerName       func(weida.PeerIdentity) string
-	codec          uplink.Codec
-	offers         uplink.Offers
-	admitting      chan struct{} // semaphore for requests in progress and slow one-way bodies
-	wake           chan struct{} // capacity 1; wakes storeLoop
-	work           sync.WaitGroup
-	serveCtx       context.Context // canceled when serve stops
-	cancelServe    context.CancelFunc
-	started        time.Time
-	retryTimer     *time.Timer   // fires at retryAt
-	recalled       chan struct{} // closed by handOver, under mu
-	stages         queueStages
+	// reportsOwnStalls may be nil; see QueueOptions.
+	reportsOwnStalls func(weida.PeerIdentity) bool
+	peerName         func(weida.PeerIdentity) string
+	codec            uplink.Codec
+	offers           uplink.Offers
+	admitting        chan struct{} // semaphore for requests in progress and slow one-way bodies
+	wake             chan struct{} // capacity 1; wakes storeLoop
+	work             sync.WaitGroup
+	serveCtx         context.Context // canceled when serve stops
+	cancelServe      context.CancelFunc
+	started          time.Time
+	retryTimer       *time.Timer   // fires at retryAt
+	recalled         chan struct{} // closed by handOver, under mu
+	stages           queueStages
 
 	mu             sync.Mutex
 	q              *Queue
@@ -88,6 +90,7 @@ func newQueueServer(qo QueueOptions, o Options) (*queueServer, error) {
 	q.clock = time.Now
 	serveCtx, cancelServe := context.WithCancel(context.Background())
 	return &queueServer{
+		lostLogged: q.summary().Acknowledged, reportsOwnStalls: qo.ReportsOwnStalls,
 		serveCtx: serveCtx, cancelServe: cancelServe, path: qo.Path, store: qo.Store, level: qo.Store.Level(),
 		log:       o.Log.With("queue", qo.Path),
 		forwarded: qo.Forwarded, peerName: o.PeerName,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/beat"
@@ -66,7 +67,11 @@ func (s *queueServer) dispatchWork() stages.Work {
 func (s *queueServer) consumerWork() stages.Work {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	work, slowest := s.stages.consumers.look(s.q)
+	followed := slices.DeleteFunc(slices.Clone(s.q.subs), func(sub *subscription) bool {
+		c := s.byID[sub.key.Consumer]
+		return c != nil && c.reportsOwnStalls
+	})
+	work, slowest := s.stages.consumers.look(s.q, followed, s.totals.Settled)
 	if c := s.byID[slowest]; c != nil {
 		work.Subject = c.link.Peer().String()
 	}
@@ -114,8 +119,8 @@ func describeStall(stall stages.Stall, now time.Time) string {
 	case stall.Kind == stages.DeadLetterMove:
 		return fmt.Sprintf("the dead-letter queue has taken no message for %v; empty it, or raise its max_bytes", took)
 	case stall.Subject != "":
-		return fmt.Sprintf("a consumer has stopped: it has settled no message for at least %v; the log output names it",
-			took)
+		return fmt.Sprintf("a consumer has stopped: it has settled no message for at least %v; the log output names "+
+			"it. If a message may take that long, set the queue's settle_timeout", took)
 	}
 	return fmt.Sprintf("the consumers have stopped: none has taken a waiting message for at least %v; check that they run",
 		took)

@@ -163,6 +163,29 @@ func stallCases() map[string]stallCase {
 				settle(in)
 			}
 		}},
+		"a consumer that fails and leaves after each restart": {stages.Consumer, "the consumers have stopped", func(start starter) func() {
+			w := start(broker.QueueOptions{Config: broker.Config{RetryDelay: time.Second}})
+			w.confirmed(w.producer("/q"), "a")
+			var restarting sync.WaitGroup
+			restarting.Go(func() {
+				for range 4 {
+					rt := w.runtime(weida.Options{})
+					s := rt.Subscriber(weida.ClientTLS{})
+					must(w.t, errors.Join(s.Subscribe(""), s.Connect(deadline(w.t), w.url+"/q"), s.Grant("", 1)))
+					_, in := next(w.t, s)
+					time.Sleep(5 * time.Second)
+					in.Reporter().Finish()
+					time.Sleep(time.Second / 2)
+					must(w.t, rt.Shutdown())
+					time.Sleep(10 * time.Second)
+				}
+			})
+			return func() {
+				restarting.Wait()
+				_, in := next(w.t, w.consumer(weida.Options{}, "/q", "", 1))
+				settle(in)
+			}
+		}},
 		"dead letters": {stages.DeadLetterMove, "the dead-letter queue has taken no", func(start starter) func() {
 			room := make(chan struct{})
 			w := start(broker.QueueOptions{
@@ -259,6 +282,35 @@ func TestTheOldestAgeIncludesMessagesThatAreBeingStored(t *testing.T) {
 		}
 		close(disk.gate)
 		confirmed()
+	})
+}
+
+func TestAnOccasionalLongJobIsRemembered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, oneQueue("/q", broker.Config{}))
+		p, s := w.producer("/q"), w.consumer(weida.Options{}, "/q", "", 100)
+		work := func(wait func(time.Duration), d time.Duration) {
+			w.confirmed(p, "a")
+			_, in := next(t, s)
+			wait(d)
+			settle(in)
+		}
+		work(time.Sleep, 100*time.Second)
+		time.Sleep(2 * beat.Interval)
+		for range 11 {
+			work(w.staysWell, 3*time.Second)
+		}
+		work(w.staysWell, 100*time.Second)
+	})
+}
+
+func TestAConsumerThatReportsItsOwnStallsIsLeftOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := func(weida.PeerIdentity) bool { return true }
+		w := newFixture(t, broker.Options{Queues: []broker.QueueOptions{{Path: "/q", ReportsOwnStalls: all}}})
+		w.hangHandler()
+		w.confirmed(w.producer("/q"), "b")
+		w.staysWell(3 * time.Minute)
 	})
 }
 

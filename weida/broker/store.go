@@ -150,8 +150,9 @@ type Summary struct {
 	Messages int
 	Bytes    int // their total charge
 	Next     Seq // greater than every Seq ever stored
-	// Lost counts the messages that the store has dropped since Resume, because they were damaged.
-	Lost uint64
+	// Lost counts the messages that the store has ever dropped because they were damaged, and Acknowledged those
+	// of them that Broker.AcknowledgeLoss has reported.
+	Lost, Acknowledged uint64
 	// Oldest is about the Op.Arrived of the oldest message, or 0 if that is not known.
 	Oldest int64
 }

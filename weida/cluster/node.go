@@ -50,6 +50,8 @@ type Options struct {
 	Identity weida.IdentitySource
 	// Rights turns a queue's publish and consume lists into authorization functions.
 	Rights func(publish, consume []string) (mayPublish, mayConsume func(weida.PeerIdentity) bool, err error)
+	// Consumers, if not nil, gets the entries of all queues' consume lists before a change of any queue applies.
+	Consumers func(entries []string)
 	// Clients, if not nil, names the producers, and has the last word on the rights "publish" and "consume".
 	Clients interface {
 		Name(weida.PeerIdentity) string

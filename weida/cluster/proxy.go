@@ -95,8 +95,16 @@ func (r *route) done() { r.users.Add(-1) }
 // updateProxies starts proxies for new queues, updates existing ones, and stops those of deleted
 // queues.
 func (n *Node) updateProxies(ctx context.Context) {
+	queues := n.Queues()
+	if n.opts.Consumers != nil {
+		var entries []string
+		for _, q := range queues {
+			entries = append(entries, q.Spec.Consume...)
+		}
+		n.opts.Consumers(entries)
+	}
 	exists := map[string]bool{}
-	for _, q := range n.Queues() {
+	for _, q := range queues {
 		path := q.Spec.Path
 		exists[path] = true
 		e := n.proxies[path]

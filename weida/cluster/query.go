@@ -141,6 +141,15 @@ func (n *Node) Move(ctx context.Context, from, to string, limit int) (int, error
 	return b.Move(ctx, from, to, limit)
 }
 
+// AcknowledgeLoss calls broker.Broker.AcknowledgeLoss for a queue that this node owns.
+func (n *Node) AcknowledgeLoss(path string) (uint64, error) {
+	b := n.broker(path)
+	if b == nil {
+		return 0, fmt.Errorf("queue %s: %w on this node", path, ErrNotFound)
+	}
+	return b.AcknowledgeLoss(path)
+}
+
 // Purge calls broker.Broker.Purge for a queue that this node owns.
 func (n *Node) Purge(ctx context.Context, path string) (int, error) {
 	b := n.broker(path)

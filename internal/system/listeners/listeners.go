@@ -28,6 +28,9 @@ const retriedWithin = 2 * time.Second
 
 // Listener is a net.Listener that can be watched. It is safe for concurrent use.
 type Listener struct {
+	// Service is the name of the program's unit, for the remedies in Work. Set it before the first call of Work.
+	Service string
+
 	addr    net.Addr
 	current atomic.Pointer[net.Listener]
 
@@ -47,7 +50,7 @@ type failure struct {
 
 // New takes over l.
 func New(l net.Listener) *Listener {
-	watched := &Listener{addr: l.Addr()}
+	watched := &Listener{Service: "weir", addr: l.Addr()}
 	watched.current.Store(&l)
 	return watched
 }
@@ -124,7 +127,7 @@ func (l *Listener) Work() stages.Work {
 		return stages.Work{Waiting: true, Subject: l.explainMisplaced(*err)}
 	}
 	if last := l.failure.Load(); last != nil && time.Since(last.at) < retriedWithin {
-		return stages.Work{Waiting: true, Finished: l.accepted.Load(), Subject: explainFailure(last.err)}
+		return stages.Work{Waiting: true, Finished: l.accepted.Load(), Subject: l.explainFailure(last.err)}
 	}
 	work := l.checks.Work()
 	if work.Waiting {
@@ -137,14 +140,14 @@ func (l *Listener) explainMisplaced(err error) string {
 	fact := fmt.Sprintf("The file %s was removed or replaced", l.addr)
 	if errors.Is(err, unixsocket.ErrPassed) {
 		return fact + ", and it belongs to systemd. Restart the socket's unit together with the service, as in: " +
-			"systemctl restart weir.socket weir.service"
+			fmt.Sprintf("systemctl restart %s.socket %[1]s.service", l.Service)
 	}
-	return fmt.Sprintf("%s, and cannot be created again: %v. Restore its directory or clear that path, or restart weir",
-		fact, err)
+	return fmt.Sprintf("%s, and cannot be created again: %v. Restore its directory or clear that path, or restart %s",
+		fact, err, l.Service)
 }
 
-func explainFailure(err error) string {
-	remedy := "Check the kernel's log, or restart weir"
+func (l *Listener) explainFailure(err error) string {
+	remedy := "Check the kernel's log, or restart " + l.Service
 	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
 		remedy = "Raise the limit on open files (LimitNOFILE, ulimit -n or fs.file-max)"
 	}

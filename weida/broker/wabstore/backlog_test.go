@@ -35,6 +35,7 @@ func (h *history) sendNew(topic string) error {
 
 // damage flips a bit in the last place of the first disk that has text.
 func (h *history) damage(text []byte) {
+	h.isDamaged = true
 	for _, name := range slices.Backward(h.disks[0].Names()) {
 		content, _ := h.disks[0].Bytes(name)
 		if at := bytes.LastIndex(content, text); at >= 0 && strings.Contains(name, "seg_") {
@@ -109,7 +110,48 @@ func TestDamagedMessagesAreSkipped(t *testing.T) {
 		if st, _ := h.b.Stats("/q"); st.Messages != 0 || st.Bytes != 0 {
 			h.Errorf("the empty queue counts %+v", st)
 		}
+		h.wantLost(3, 3)
 	})
+}
+
+func (h *history) wantLost(total, unacknowledged uint64) {
+	h.Helper()
+	if st, _ := h.b.Stats("/q"); st.Lost != total || st.UnacknowledgedLost != unacknowledged {
+		h.Errorf("%d messages are lost and %d of them unacknowledged, want %d and %d", st.Lost, st.UnacknowledgedLost,
+			total, unacknowledged)
+	}
+}
+
+// After a clean stop the checkpoint knows the damaged messages. After a kill, only their seqs show that they existed.
+func TestALossIsCountedOnceAndLastsUntilItIsAcknowledged(t *testing.T) {
+	stops := map[string]func(*history){
+		"a clean stop": func(h *history) { h.restart(func(d *vfstest.Disk) *vfstest.Disk { return d }) },
+		"a kill":       func(h *history) { h.crashAs(false) },
+	}
+	for name, restart := range stops {
+		t.Run(name, func(t *testing.T) {
+			withBroker(t, 100, func(h *history) {
+				for _, id := range []int{1, 10, 11, 50} {
+					h.damage(body(id, 1000))
+					h.sent[id].confirmed = false
+				}
+				for range 3 {
+					restart(h)
+					if left := len(h.peek(0)); left != 96 {
+						h.Fatalf("%d messages are left", left)
+					}
+					h.wantLost(4, 4)
+				}
+				if n, err := h.b.AcknowledgeLoss("/q"); n != 4 || err != nil {
+					h.Errorf("acknowledged %d messages: %v", n, err)
+				}
+				h.wantLost(4, 0)
+				restart(h)
+				h.peek(0)
+				h.wantLost(4, 0)
+			})
+		})
+	}
 }
 
 // A resend is not confirmed against a copy that only seems to be on disk.

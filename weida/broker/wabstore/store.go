@@ -95,6 +95,8 @@ func Open(dir string, opts Options) (*Store, error) {
 			return nil, fmt.Errorf("wabstore: %w", err)
 		}
 	}
+	damages := new(damageList)
+	opts.Log.Observer = damages.observe(opts.Log.Observer)
 	log, err := wab.Open(dir, opts.Log)
 	if err != nil {
 		return nil, err
@@ -113,6 +115,7 @@ func Open(dir string, opts Options) (*Store, error) {
 	s.backlog = backlog.New(s.records, backlog.Options{
 		Window:     int(min(int64(opts.Window), log.MaxBytes()/minSegments/idBytes)),
 		SlackBytes: max(opts.SlackBytes, 2*s.segment), AppendBytes: groupCost + syncCost,
+		Damages: damages.get,
 	})
 	return s, nil
 }

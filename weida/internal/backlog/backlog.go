@@ -53,6 +53,9 @@ type Options struct {
 	AppendBytes int64
 	// TrimBytes is the least that is worth trimming.
 	TrimBytes int64
+	// Damages, if not nil, returns the damage that the log has skipped so far. Load needs it to tell a lost
+	// message from one that was refused or trimmed.
+	Damages func() []Damage
 }
 
 // Backlog is a queue's log and its index. It is safe for concurrent use.
@@ -62,7 +65,7 @@ type Backlog struct {
 	log  Log
 	opts Options
 
-	// io is held while the log is used, and guards the rest. Changes to x and lost also need mu, which
+	// io is held while the log is used, and guards the rest. Changes to x also need mu, which
 	// is never held during I/O.
 	io     sync.Mutex
 	closed bool
@@ -73,9 +76,12 @@ type Backlog struct {
 	plan   plan
 	doubts map[*page]struct{} // pages with replayed ids; see Prove
 
-	mu   sync.Mutex
-	x    index
-	lost uint64
+	// isLossUnsaved is true while the log lacks x.loss, and the settlements of the lost messages in unburied.
+	isLossUnsaved bool
+	unburied      []broker.Seq
+
+	mu sync.Mutex
+	x  index
 }
 
 var _ broker.Backlog = (*Backlog)(nil)
@@ -204,7 +210,7 @@ func (b *Backlog) read(p *page) ([]broker.Stored, error) {
 			uncharged += origin.Free(m.Origin)
 		} else if p.has(seq) {
 			b.x.remove(seq, 0)
-			b.lost++
+			b.lose(seq)
 		}
 	}
 	b.x.resize(p, 0, bytes-p.bytes)
@@ -239,7 +245,8 @@ func (b *Backlog) Summary() broker.Summary {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return broker.Summary{
-		Messages: b.x.count, Bytes: b.x.bytes, Next: b.x.next, Lost: b.lost, Oldest: b.x.oldestArrival(),
+		Messages: b.x.count, Bytes: b.x.bytes, Next: b.x.next, Oldest: b.x.oldestArrival(),
+		Lost: b.x.loss.total, Acknowledged: b.x.loss.acknowledged,
 	}
 }
 

@@ -55,6 +55,9 @@ func (x *index) checkpoint(end int64) [][]byte {
 	if len(x.arrivals) > 0 {
 		records = append(records, arrivalsRecord(x.next, x.liveArrivals()...))
 	}
+	if x.loss.total > 0 {
+		records = append(records, x.loss.record(x.next))
+	}
 	return records
 }
 

@@ -42,6 +42,7 @@ func (b *Backlog) needed() span {
 func (b *Backlog) Compact(tight bool) {
 	b.io.Lock()
 	defer b.io.Unlock()
+	_ = b.saveLoss() // the next call tries again
 	if tight || b.plan.churn >= b.opts.SlackBytes/4 {
 		b.plan.upTo, b.plan.churn = b.wasteful(tight), 0
 	}
@@ -135,7 +136,8 @@ func (b *Backlog) save() error {
 func (b *Backlog) Save() (err error) {
 	b.io.Lock()
 	defer b.io.Unlock()
-	if b.saved.since > 0 {
+	_ = b.saveLoss() // the checkpoint has the count too
+	if b.saved.since > 0 || b.isLossUnsaved {
 		err = b.save()
 	}
 	b.trim()

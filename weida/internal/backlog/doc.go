@@ -17,9 +17,15 @@
 //	6  seq, version, [part]   no later message has a lower seq
 //	6  seq, version, 0, (seq, Unix time in seconds)…
 //	                          the same, and when the messages from each seq on arrived
+//	9  seq, lost, acknowledged
+//	                          how many messages were ever lost to damage, and how many of those an
+//	                          operator has acknowledged; no later message has a lower seq
 //
 // A time precedes the first message of each second, and the times of all live messages follow each
 // checkpoint. They serve only to show the oldest message's age, and earlier releases ignore them.
+//
+// A record of kind 9 exists only after a loss. A settlement of each lost message follows it, so that no
+// later replay counts that message again, and it is repeated after each checkpoint.
 //
 // A checkpoint is written after about 32 MiB of records and at a clean stop. It is split over consecutive
 // records of kind 6, where earlier releases ignore it:

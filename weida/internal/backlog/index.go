@@ -75,6 +75,7 @@ type index struct {
 	attempts  seqmap.Map[broker.Seq, uint64] // of live messages, unless 0
 	ids       idWindow
 	arrivals  []arrival // sorted by seq
+	loss      loss
 }
 
 func newIndex(o *Options) index {

@@ -25,6 +25,7 @@ func (b *Backlog) Load(start, mark Pos) error {
 	}
 	b.x.clip(start)
 	b.mu.Unlock()
+	replayedLoss, replayedSeqs := b.x.loss, len(b.unburied)
 	for _, p := range slices.Clone(b.x.pages) {
 		if p.inexact && err == nil {
 			_, err = b.read(p)
@@ -34,8 +35,12 @@ func (b *Backlog) Load(start, mark Pos) error {
 		return err
 	}
 	b.x.sortOrder()
-	// What is missing here was trimmed before its settlement was synced, or the log reports it as damage.
-	b.lost, b.front, b.start = 0, start, b.needed().offset
+	if len(b.damages()) == 0 { // what the pages lack was trimmed before its settlement was synced
+		b.x.loss = replayedLoss
+		b.unburied = b.unburied[:replayedSeqs]
+		b.isLossUnsaved = false
+	}
+	b.front, b.start = start, b.needed().offset
 	b.plan.churn = b.opts.SlackBytes
 	return nil
 }
@@ -46,14 +51,14 @@ func (b *Backlog) replay(from Pos, restore bool) error {
 	b.x, b.end, b.doubts = newIndex(&b.opts), 0, map[*page]struct{}{}
 	b.saved = saved{span: span{from: from}}
 	var checkpoint checkpointReader
-	r := replayer{Backlog: b, byID: map[broker.ID]broker.Seq{}}
+	r := replayer{Backlog: b, byID: map[broker.ID]broker.Seq{}, gaps: newGapFinder(b.damages, from)}
 	own := restore // the records so far belong to the checkpoint
 	err := b.log.Scan(from, Pos{}, func(at Result, payload []byte) error {
 		record, err := Parse(payload)
 		if err != nil {
 			return err
 		}
-		followsCheckpoint := record.Kind == KindIDs || record.hasArrivals()
+		followsCheckpoint := record.Kind == KindIDs || record.Kind == KindLoss || record.hasArrivals()
 		own = own && (restore || followsCheckpoint)
 		if own {
 			b.saved.size += at.Cost
@@ -77,6 +82,9 @@ func (b *Backlog) replay(from Pos, restore bool) error {
 	if err == nil && restore {
 		return errCheckpoint
 	}
+	if err == nil {
+		b.countGaps(r.gaps)
+	}
 	return err
 }
 
@@ -86,6 +94,7 @@ type replayer struct {
 	assembler Assembler
 	begun     span                     // of the message in assembler
 	byID      map[broker.ID]broker.Seq // the newest replayed messages
+	gaps      *gapFinder
 }
 
 func (r *replayer) apply(record *Record, result Result) {
@@ -98,7 +107,12 @@ func (r *replayer) apply(record *Record, result Result) {
 		x.attempted(record.Seq, record.Attempts)
 	case KindSettle:
 		x.remove(record.Seq, 0)
+		r.gaps.settled(record.Seq)
+	case KindLoss:
+		x.loss = record.loss
+		r.gaps.reached(record.Seq, result.Pos)
 	case KindNext:
+		r.gaps.reached(record.Seq, result.Pos)
 		if record.hasArrivals() {
 			x.replayArrivals(record)
 		}
@@ -108,7 +122,7 @@ func (r *replayer) apply(record *Record, result Result) {
 			x.next = max(x.next, known.Seq+1)
 		}
 	}
-	if x.next = max(x.next, record.Seq); record.Kind != KindNext {
+	if x.next = max(x.next, record.Seq); record.Kind != KindNext && record.Kind != KindLoss {
 		x.next = max(x.next, record.Seq+1)
 	}
 	m, whole := r.assembler.Add(record)
@@ -116,6 +130,7 @@ func (r *replayer) apply(record *Record, result Result) {
 		return
 	}
 	r.begun.to = at.to
+	r.gaps.found(m.Seq, at.to)
 	p := x.add(m, r.begun)
 	if id := m.Message.KnownID(); id != (broker.ID{}) && r.opts.Window > 0 {
 		r.doubts[p] = struct{}{}

@@ -20,6 +20,7 @@ const (
 	KindNext       = 6 // the next seq, the format version, and possibly a part of a checkpoint
 	KindMessage    = 7 // seq, attempts, id, broker.Message.Known, labels, body length, first part
 	kindWithOrigin = 8 // like KindMessage, with broker.Message.Origin as a fifth label
+	KindLoss       = 9 // the next seq, lost messages, acknowledged ones
 )
 
 // version is the format version. It shares a record with the next seq, because readers that predate
@@ -150,6 +151,7 @@ type Record struct {
 	Attempts uint64
 	Rest     []byte // a part of a body or of a checkpoint, or ids
 
+	loss    loss           // of KindLoss
 	message broker.Message // without its body
 	total   uint64         // the length of that body
 }
@@ -177,6 +179,9 @@ func Parse(b []byte) (r Record, err error) {
 		r.Seq = broker.Seq(c.uvarint())
 	case KindAttempt:
 		r.Seq, r.Attempts = broker.Seq(c.uvarint()), c.uvarint()
+	case KindLoss:
+		r.Seq = broker.Seq(c.uvarint())
+		r.loss = loss{total: c.uvarint(), acknowledged: c.uvarint()}
 	case KindIDs:
 		for ids := c; len(ids.b) > 0 && !c.bad; c.bad = ids.bad {
 			ids.uvarint()

@@ -45,6 +45,16 @@ func ListenUnixFor(path string, conf Config, accepts func(transport.Identity) bo
 	return newListener(authorizingListener{unixListener{socket}, accepts}, conf), nil
 }
 
+// ServeUnix listens on a Unix socket that the caller has opened, and closes it with the result.
+func ServeUnix(socket net.Listener, conf Config) (transport.Listener, error) {
+	if _, isUnix := socket.Addr().(*net.UnixAddr); !isUnix {
+		return nil, errNotUnix
+	}
+	return newListener(unixListener{socket}, conf), nil
+}
+
+var errNotUnix = errors.New("localtransport: the listener is not on a Unix socket")
+
 // authorizingListener refuses a peer before it can occupy a place among the unbound connections.
 type authorizingListener struct {
 	unixListener
@@ -85,14 +95,18 @@ func connectUnix(path string) func(context.Context) (conn, error) {
 	}
 }
 
-type unixListener struct{ *unixsocket.Socket }
+type unixListener struct{ net.Listener }
 
 func (d unixListener) accept() (conn, error) {
-	nc, err := d.AcceptUnix()
+	nc, err := d.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return unixConn{nc}, nil
+	unix, isUnix := nc.(*net.UnixConn)
+	if !isUnix {
+		return nil, errors.Join(errNotUnix, nc.Close())
+	}
+	return unixConn{unix}, nil
 }
 
 type unixConn struct{ *net.UnixConn }

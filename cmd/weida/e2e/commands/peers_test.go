@@ -53,13 +53,18 @@ func TestAReloadAppliesPeersAndRightsToOpenLinks(t *testing.T) {
 	}
 	p.AwaitText(p.Log, weidatest.Contains(`trust.peers and reload" line="NAME `+key))
 
+	reload("'a KEY'", "consume = ['KEY']")
+	if publishes() {
+		t.Error("a key that is listed only as a consumer has published")
+	}
+
 	for _, c := range []struct {
 		before, after [2]string
 		publishes     bool
 	}{
 		{[2]string{"'a KEY publish consume:/q'"}, [2]string{"'a KEY publish'"}, true},
 		{[2]string{"'a KEY publish consume'"}, [2]string{"'a KEY publish:/other'"}, false},
-		{[2]string{"'a KEY'", "consume = ['KEY']"}, [2]string{"'a KEY'"}, true},
+		{[2]string{"'a KEY'", "consume = ['KEY']\npublish = ['KEY']"}, [2]string{"'a KEY'"}, true},
 		{[2]string{"'a KEY'", "consume = ['*']"}, [2]string{"", "consume = ['*']"}, false},
 	} {
 		reload(c.before[0], c.before[1])
@@ -76,4 +81,14 @@ func TestAReloadAppliesPeersAndRightsToOpenLinks(t *testing.T) {
 			t.Errorf("with %v, publishing is not %v", c.after, c.publishes)
 		}
 	}
+}
+
+func TestServeNeedsAChoiceOfPeersBeyondLoopback(t *testing.T) {
+	t.Parallel()
+	for _, address := range []string{"weida://:0/p", "weida://0.0.0.0:0/p", "web://[::]:0/p"} {
+		weidatest.Run(t, nil, "serve", "--sink", address).Want(t, 2, "", "--anybody")
+	}
+	both := []string{"serve", "--sink", "--anybody", "--allow", "sha256:" + strings.Repeat("a", 64), "weida://127.0.0.1:0/p"}
+	weidatest.Run(t, nil, both...).Want(t, 2, "", "contradicts")
+	weidatest.Serve(t, nil, "--sink", "--anybody", "weida://127.0.0.1:0/p")
 }

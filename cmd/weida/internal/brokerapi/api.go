@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 const (
@@ -45,6 +47,9 @@ type Queue struct {
 	StoreError    string `json:"store_error,omitempty"`
 	// DeliveryStall says why messages wait although the store works.
 	DeliveryStall string `json:"delivery_stall,omitempty"`
+	// Lost counts the messages that damage has ever destroyed, and UnacknowledgedLost those that are still reported.
+	Lost               uint64 `json:"lost,omitempty"`
+	UnacknowledgedLost uint64 `json:"unacknowledged_lost,omitempty"`
 	// Delayed counts the messages that wait for their retry delay.
 	Delayed int `json:"delayed,omitempty"`
 	// OldestAgeSeconds is how long the oldest message has been in the queue.
@@ -62,10 +67,24 @@ type Queue struct {
 	NoQuorum bool `json:"no_quorum,omitempty"`
 }
 
+// DescribeLoss describes the lost messages that nobody has acknowledged, or returns "".
+func (q Queue) DescribeLoss() string {
+	if q.UnacknowledgedLost == 0 {
+		return ""
+	}
+	return units.Count(q.UnacknowledgedLost, "message") + " lost to damage; check the disk, send again what you can, " +
+		"and run weida queue acknowledge"
+}
+
+// Acknowledged is the response of /api/v1/acknowledge.
+type Acknowledged struct {
+	Lost uint64 `json:"lost"` // messages that are no longer reported
+}
+
 // Queues is the response of /api/v1/queues.
 type Queues struct {
 	Queues []Queue `json:"queues"`
-	// Warnings are the problems of a cluster or a connector that do not belong to one queue.
+	// Warnings are the problems of a cluster, a connector or a listener that do not belong to one queue.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -182,6 +201,12 @@ func (c *Client) Requeue(ctx context.Context, path, to string, limit int) (done 
 // Purge deletes the waiting messages of a queue.
 func (c *Client) Purge(ctx context.Context, path string) (done Removed, err error) {
 	err = c.Do(ctx, http.MethodPost, "/api/v1/purge?"+url.Values{"path": {path}}.Encode(), nil, &done)
+	return done, err
+}
+
+// Acknowledge ends the report of a queue's lost messages.
+func (c *Client) Acknowledge(ctx context.Context, path string) (done Acknowledged, err error) {
+	err = c.Do(ctx, http.MethodPost, "/api/v1/acknowledge?"+url.Values{"path": {path}}.Encode(), nil, &done)
 	return done, err
 }
 

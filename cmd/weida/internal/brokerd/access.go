@@ -17,13 +17,19 @@ type access struct {
 	runtime atomic.Pointer[weida.Runtime]
 }
 
-// queueLists has the publish and consume settings of each queue, by its path and the right. nil allows all.
+// queueLists has the publish and consume settings of each queue, by its path and the right.
 type queueLists map[[2]string]func(weida.PeerIdentity) bool
 
 func (c *Config) lists() (queueLists, error) {
+	var entries []string
+	for _, q := range c.Queues {
+		entries = append(entries, q.Consume...)
+	}
+	consumers := new(consumerKeys)
+	consumers.set(entries)
 	lists := queueLists{}
 	for _, q := range c.Queues {
-		publish, consume, err := q.rights()
+		publish, consume, err := q.rights(consumers)
 		if err != nil {
 			return nil, fmt.Errorf("queue %s: %w", q.Path, err)
 		}
@@ -60,8 +66,7 @@ func (a *access) guard(rt *weida.Runtime) {
 // allow returns the check for a right on a configured queue.
 func (a *access) allow(right, path string) func(weida.PeerIdentity) bool {
 	return a.table.Allow(right, path, func(peer weida.PeerIdentity) bool {
-		listed := (*a.lists.Load())[[2]string{path, right}]
-		return listed == nil || listed(peer)
+		return (*a.lists.Load())[[2]string{path, right}](peer)
 	})
 }
 

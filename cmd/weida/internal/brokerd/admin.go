@@ -26,12 +26,14 @@ type queues interface {
 	Arrived(ctx context.Context, path string, after broker.Seq) bool
 	Move(ctx context.Context, from, to string, limit int) (int, error)
 	Purge(ctx context.Context, path string) (int, error)
+	AcknowledgeLoss(path string) (uint64, error)
 }
 
 // admin serves the broker's status over HTTP. Messages are exposed only on the Unix socket.
 type admin struct {
-	broker queues
-	ready  atomic.Bool
+	broker  queues
+	ready   atomic.Bool
+	sockets socketWatch
 
 	connectors []*connectors.Connector // of a standalone broker
 }
@@ -60,6 +62,7 @@ func (a *admin) routes(local bool) http.Handler {
 		mux.HandleFunc("GET /api/v1/messages", a.messages)
 		mux.HandleFunc("POST /api/v1/requeue", a.requeue)
 		mux.HandleFunc("POST /api/v1/purge", a.purge)
+		mux.HandleFunc("POST /api/v1/acknowledge", a.acknowledge)
 		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
 			mux.HandleFunc(method+" /api/v1/connectors", a.listConnectors)
 		}
@@ -80,6 +83,9 @@ func (a *admin) readyz(w http.ResponseWriter, _ *http.Request) {
 		if q.DeliveryStall != "" {
 			text += "warning: " + q.Path + ": " + q.DeliveryStall + "\n"
 		}
+		if loss := q.DescribeLoss(); loss != "" {
+			text += "warning: " + q.Path + ": " + loss + "\n"
+		}
 		if q.StoreError != "" {
 			httpadmin.Text(w, http.StatusServiceUnavailable, q.Path+": "+q.StoreError+"\n")
 			return
@@ -92,7 +98,7 @@ func (a *admin) readyz(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (a *admin) queues() brokerapi.Queues {
-	var all brokerapi.Queues
+	all := brokerapi.Queues{Warnings: a.sockets.warnings()}
 	for _, path := range a.broker.Paths() {
 		st, exists := a.broker.Stats(path)
 		if !exists { // another node owns it now
@@ -104,7 +110,7 @@ func (a *admin) queues() brokerapi.Queues {
 			Admitted:  st.Admitted, AdmittedBytes: st.AdmittedBytes, Repeats: st.Repeats, Refused: st.Refused,
 			Delivered: st.Delivered, Settled: st.Settled, Requeued: st.Requeued, DeadLettered: st.DeadLettered,
 			Delayed: st.Delayed, OldestAgeSeconds: int64(st.OldestAge.Seconds()), DeadLetter: st.DeadLetter,
-			DeliveryStall: st.DeliveryStall,
+			DeliveryStall: st.DeliveryStall, Lost: st.Lost, UnacknowledgedLost: st.UnacknowledgedLost,
 		}
 		if st.StoreError != nil {
 			q.StoreError = st.StoreError.Error()

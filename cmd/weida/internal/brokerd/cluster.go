@@ -97,11 +97,13 @@ func serveNode(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() { cancel(server.Serve()) }()
+	n.admin.sockets.add(ctx, log, server.Listeners()...)
+	go n.admin.sockets.run(ctx, log)
 	go n.followHeapLimit(ctx)
 	notify := service.NewNotifier()
 	var bases []string
 	err = n.node.Run(ctx, cluster.Door{Open: func() (remote []string, err error) {
-		bases, err = c.bind(front, log)
+		bases, err = c.bind(ctx, front, &n.admin.sockets, log)
 		// Advertise neither the socket, which is local, nor the web, which may be behind a proxy.
 		return slices.DeleteFunc(slices.Clone(bases),
 			func(base string) bool { return !strings.HasPrefix(base, "weida:") }), err
@@ -156,13 +158,15 @@ func (n *node) options() (cluster.Options, error) {
 	if err != nil {
 		return cluster.Options{}, err
 	}
+	consumers := new(consumerKeys)
 	return cluster.Options{
 		Name: c.Cluster.Name, Node: c.Cluster.Node, Listen: c.Cluster.Listen, Seeds: c.Cluster.Seeds, Peers: peers,
 		MaxStore: c.Cluster.MaxStore, DataDir: c.Broker.DataDir, Log: n.log, Answer: n.handleQuery, Identity: identity,
 		Clients: c.access.table, WaitForQueues: c.Broker.WaitForQueues,
 		Rights: func(publish, consume []string) (mayPublish, mayConsume func(weida.PeerIdentity) bool, err error) {
-			return (&Queue{Publish: publish, Consume: consume}).rights()
+			return (&Queue{Publish: publish, Consume: consume}).rights(consumers)
 		},
+		Consumers: consumers.set,
 	}, nil
 }
 
@@ -181,6 +185,7 @@ func (n *node) routes(local bool) http.Handler {
 	mux.HandleFunc("GET /api/v1/messages", n.atOwner(n.admin.messages))
 	mux.HandleFunc("POST /api/v1/requeue", n.atOwner(n.admin.requeue))
 	mux.HandleFunc("POST /api/v1/purge", n.atOwner(n.admin.purge))
+	mux.HandleFunc("POST /api/v1/acknowledge", n.atOwner(n.admin.acknowledge))
 	mux.HandleFunc("POST /api/v1/queues", func(w http.ResponseWriter, r *http.Request) {
 		var spec cluster.Spec
 		if decode(w, r, &spec) {
@@ -359,7 +364,8 @@ func (n *node) queues(ctx context.Context) brokerapi.Queues {
 			stats[q.Path] = q
 		}
 	}
-	all := brokerapi.Queues{Queues: []brokerapi.Queue{}, Warnings: clusterWarnings(state)}
+	warnings := append(clusterWarnings(state), n.admin.sockets.warnings()...)
+	all := brokerapi.Queues{Queues: []brokerapi.Queue{}, Warnings: warnings}
 	for _, r := range n.node.Resources() {
 		q, known := stats[r.Queue.Spec.Path]
 		q.Path, q.State, q.Unknown = r.Queue.Spec.Path, r.State(), !known

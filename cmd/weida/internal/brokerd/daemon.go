@@ -63,7 +63,9 @@ type daemon struct {
 // one per line. On shutdown it confirms messages that are being stored, waits up to the shutdown
 // timeout for deliveries to settle, and closes the stores.
 func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err error) {
-	defer func() { err = filesystem.CurrentSandbox().Explain(err, c.ownFiles().Dirs()...) }()
+	defer func() {
+		err = filesystem.CurrentSandbox().Explain(c.ownFiles().ExplainDenied(err), c.ownFiles().Dirs()...)
+	}()
 	freebind.Warn(log, slices.Concat(c.Broker.Listen, c.Web.addresses(), []string{c.Admin.Listen})...)
 	c.tightenDataDir(log)
 	c.Admin.AnyHost = []string{"/metrics", "/healthz", "/readyz"} // monitors use whatever name they know
@@ -87,8 +89,10 @@ func Run(ctx context.Context, c Config, out io.Writer, log *slog.Logger) (err er
 	go func() { serveErr <- d.broker.Serve(serving) }()
 	adminErr := make(chan error, 1)
 	go func() { adminErr <- d.server.Serve() }()
+	d.admin.sockets.add(serving, log, d.server.Listeners()...)
+	go d.admin.sockets.run(serving, log)
 	// Bind last, so that clients never reach a partly started broker.
-	if err := d.bind(); err != nil {
+	if err := d.bind(serving); err != nil {
 		stopServing()
 		return errors.Join(err, <-serveErr)
 	}
@@ -196,6 +200,7 @@ func (d *daemon) open() error {
 		consume := c.orConnector(q.Path, c.access.allow(peers.Consume, q.Path))
 		options.Queues = append(options.Queues, broker.QueueOptions{
 			Path: q.Path, Store: store, DeadLetter: q.DeadLetter, Publish: publish, Consume: consume,
+			ReportsOwnStalls: c.orConnector(q.Path, func(weida.PeerIdentity) bool { return false }),
 			Config: broker.Config{
 				Bytes: cmp.Or(int(q.MaxBytes), math.MaxInt), MaxUnsettled: q.MaxUnsettled,
 				MaxAttempts: uint64(q.MaxAttempts), Window: q.KnownIDs,
@@ -282,8 +287,8 @@ func (d *daemon) observer(path string) wab.Observer {
 }
 
 // bind starts accepting peers.
-func (d *daemon) bind() error {
-	bases, err := d.config.bind(d.listen, d.log)
+func (d *daemon) bind(ctx context.Context) error {
+	bases, err := d.config.bind(ctx, d.listen, &d.admin.sockets, d.log)
 	for _, base := range bases {
 		for _, path := range d.broker.Paths() {
 			d.urls = append(d.urls, base+path)
@@ -300,7 +305,8 @@ func (c *Config) identity() (*weida.IdentityDir, error) {
 
 // bind binds l to the configured addresses. It returns a base URL for each, to which a queue's path
 // is appended.
-func (c *Config) bind(l *weida.Listener, log *slog.Logger) (bases []string, err error) {
+func (c *Config) bind(ctx context.Context, l *weida.Listener, sockets *socketWatch, log *slog.Logger,
+) (bases []string, err error) {
 	var overWeb []string
 	if c.onNetwork() {
 		identity, err := c.identity()
@@ -327,10 +333,7 @@ func (c *Config) bind(l *weida.Listener, log *slog.Logger) (bases []string, err 
 		}
 	}
 	if c.Broker.Socket != noSocket {
-		if err := unixsocket.MakeDir(filepath.Dir(c.Broker.Socket)); err != nil {
-			return nil, fmt.Errorf("broker.socket: %w", err)
-		}
-		if _, err := l.BindUnix(c.Broker.Socket); err != nil {
+		if err := sockets.bind(ctx, log, l, c.Broker.Socket); err != nil {
 			return nil, fmt.Errorf("broker.socket: %w", err)
 		}
 		local := unixsocket.Dialable(c.Broker.Socket)

@@ -63,6 +63,10 @@ func queueMetrics() []metric {
 				}
 				return 0
 			}),
+		gauge("unacknowledged_lost_messages", "Messages lost to damage since the last weida queue acknowledge.",
+			func(s *broker.QueueStats) float64 { return float64(s.UnacknowledgedLost) }),
+		counter("lost_messages", "Messages lost to damage since the queue was created.",
+			func(s *broker.QueueStats) float64 { return float64(s.Lost) }),
 		counter("admitted_messages", "Messages that were confirmed and stored.",
 			func(s *broker.QueueStats) float64 { return float64(s.Admitted) }),
 		counter("admitted_bytes", "Payload bytes of admitted messages.",

@@ -15,6 +15,16 @@ func (a *admin) purge(w http.ResponseWriter, r *http.Request) {
 	a.repair(w, r, func(path string) (int, error) { return a.broker.Purge(r.Context(), path) })
 }
 
+// acknowledge ends the report of the messages that the queue ?path has lost.
+func (a *admin) acknowledge(w http.ResponseWriter, r *http.Request) {
+	n, err := a.broker.AcknowledgeLoss(r.FormValue("path"))
+	if err != nil {
+		httpadmin.Text(w, http.StatusConflict, fmt.Sprintf("store the acknowledgement: %v\n", err))
+		return
+	}
+	httpadmin.JSON(w, brokerapi.Acknowledged{Lost: n})
+}
+
 // requeue moves the waiting messages of the queue ?path, or the oldest ?limit of them, to the queue ?to.
 func (a *admin) requeue(w http.ResponseWriter, r *http.Request) {
 	limit := math.MaxInt

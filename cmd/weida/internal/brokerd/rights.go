@@ -5,6 +5,7 @@ import (
 	"os/user"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/weir-agent/weir/weida"
 )
@@ -56,9 +57,32 @@ func (p peerList) has(peer weida.PeerIdentity) bool {
 	return p.all || local && p.uids[uid]
 }
 
-// rights returns the queue's authorization functions. By default, any peer that can connect may
-// publish, and only peers on the Unix socket, which run as the broker's user, may consume.
-func (q *Queue) rights() (publish, consume func(weida.PeerIdentity) bool, err error) {
+// consumerKeys has the keys that the consume list of any queue names. It is safe for concurrent use.
+type consumerKeys struct {
+	keys atomic.Pointer[map[weida.Fingerprint]bool]
+}
+
+// set replaces the keys by those among the entries of the lists.
+func (c *consumerKeys) set(entries []string) {
+	keys := map[weida.Fingerprint]bool{}
+	for _, text := range entries {
+		if key, err := weida.ParseFingerprint(text); err == nil {
+			keys[key] = true
+		}
+	}
+	c.keys.Store(&keys)
+}
+
+func (c *consumerKeys) has(peer weida.PeerIdentity) bool {
+	key, hasKey := peer.Fingerprint()
+	keys := c.keys.Load()
+	return hasKey && keys != nil && (*keys)[key]
+}
+
+// rights returns the queue's authorization functions. By default, any peer that can connect may publish unless it is
+// one of the consumers, and only peers on the Unix socket, which run as the broker's user, may consume.
+func (q *Queue) rights(consumers *consumerKeys) (publish, consume func(weida.PeerIdentity) bool, err error) {
+	publish = func(peer weida.PeerIdentity) bool { return !consumers.has(peer) }
 	if len(q.Publish) > 0 {
 		p, err := parsePeers(q.Publish)
 		if err != nil {

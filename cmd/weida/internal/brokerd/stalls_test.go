@@ -74,3 +74,18 @@ func TestABrokerServesAndStopsAlthoughNobodyReadsItsLogOutput(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestALossIsReportedEverywhere(t *testing.T) {
+	a := &admin{broker: oneQueue{stats: broker.QueueStats{Lost: 12, UnacknowledgedLost: 9}}}
+	a.ready.Store(true)
+	for path, says := range map[string]string{
+		"/readyz": "warning: /q: 9 messages lost", "/api/v1/queues": `"unacknowledged_lost"`,
+		"/metrics": `weida_queue_unacknowledged_lost_messages{queue="/q"} 9`,
+	} {
+		got := httptest.NewRecorder()
+		a.routes(false).ServeHTTP(got, httptest.NewRequest(http.MethodGet, path, nil))
+		if !strings.Contains(got.Body.String(), says) {
+			t.Errorf("%s returned %.300s", path, got.Body)
+		}
+	}
+}

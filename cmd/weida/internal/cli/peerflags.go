@@ -113,6 +113,7 @@ type serverFlags struct {
 	identityFlags
 	pins    []string
 	anchors string
+	anybody bool
 	web     web.Options
 
 	certFile, keyFile string
@@ -121,8 +122,8 @@ type serverFlags struct {
 // Register adds the flags.
 func (s *serverFlags) Register(fs *pflag.FlagSet) {
 	s.identityFlags.Register(fs)
-	fs.StringArrayVar(&s.pins, "allow", nil,
-		"client fingerprint to allow (repeatable; without --allow or --allow-ca, any client can connect)")
+	fs.StringArrayVar(&s.pins, "allow", nil, "client fingerprint to allow (repeatable)")
+	fs.BoolVar(&s.anybody, "anybody", false, "allow any client that can reach the address")
 	fs.StringVar(&s.anchors, "allow-ca", "", "PEM file of the CAs that sign client certificates")
 	fs.StringArrayVar(&s.web.Origins, "origin", nil,
 		"with web://: an allowed web origin, like https://app.example.com (repeatable)")
@@ -163,8 +164,6 @@ type bound struct {
 	*weida.Binding
 	// Authority is the URL without its path, including the fingerprint: weida://sha256:…@host:port.
 	Authority string
-	// Open is true if any peer on the network may connect.
-	Open bool
 }
 
 // errInproc rejects the in-process scheme, which no other process can reach.
@@ -197,6 +196,24 @@ func parseListenAddr(address string) (listenAddr, error) {
 			address, weida.ErrInvalidAddress, scheme))
 	}
 	return listenAddr{Path: remote[i:], scheme: scheme, remote: remote[:i]}, command.Usage(weida.CheckPath(remote[i:]))
+}
+
+// checkPeers refuses to serve beyond this machine without a choice of clients.
+func (s *serverFlags) checkPeers(p listenAddr) error {
+	isRestricted := len(s.pins) > 0 || s.anchors != ""
+	if s.anybody && isRestricted {
+		return command.Usage(errors.New("--anybody contradicts --allow and --allow-ca: leave out one of them"))
+	}
+	host, _, err := net.SplitHostPort(p.remote)
+	if err != nil { // a socket or a pipe has no host, and binding reports an invalid one
+		return nil
+	}
+	isLoopback := strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	if isLoopback || isRestricted || s.anybody {
+		return nil
+	}
+	return command.Usage(fmt.Errorf("other machines can reach %s, so say who may connect: pass --allow with each "+
+		"client's fingerprint (weida identity prints it), --allow-ca, or --anybody", p.remote))
 }
 
 // Bind binds l to p.
@@ -249,7 +266,7 @@ func (s *serverFlags) Bind(l *weida.Listener, p listenAddr) (*bound, error) {
 		return nil, errors.Join(err, b.Close())
 	}
 	return &bound{
-		Binding: b, Open: serverTLS.ClientTrust == nil,
+		Binding:   b,
 		Authority: fmt.Sprintf("%s://%s@%s", p.scheme, id.Fingerprint(), reachable(b.Addr())),
 	}, nil
 }

@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"text/tabwriter"
 	"time"
@@ -41,7 +42,7 @@ func newQueue() *cobra.Command {
 		Use:   "queue",
 		Short: "Inspect and repair the queues of a broker on this machine",
 	}
-	cmd.AddCommand(newQueueList(), newPeek(), newTail(), newRequeue(), newPurge())
+	cmd.AddCommand(newQueueList(), newPeek(), newTail(), newRequeue(), newPurge(), newAcknowledge())
 	return cmd
 }
 
@@ -85,6 +86,9 @@ func newQueueList() *cobra.Command {
 			state := cmp.Or(q.StoreError, q.DeliveryStall, q.State, "ok")
 			if q.CurrentReplicas < q.Replicas && !q.NoQuorum {
 				state += fmt.Sprintf(" (%d of %d replicas are current)", q.CurrentReplicas, q.Replicas)
+			}
+			if loss := q.DescribeLoss(); loss != "" {
+				state = strings.TrimSuffix(loss+"; "+state, "; ok")
 			}
 			if q.Unknown {
 				fmt.Fprintf(w, "%s\t?\t?\t?\t?\t?\t?\t?\t?\t%s\n", q.Path, state)

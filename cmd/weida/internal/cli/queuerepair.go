@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weida/internal/brokerapi"
+	"github.com/weir-agent/weir/internal/base/units"
 )
 
 func newRequeue() *cobra.Command {
@@ -109,6 +110,47 @@ func newPurge() *cobra.Command {
 			return err
 		}
 		return l.printRemoved(cmd.OutOrStdout(), done, "deleted", q.Path)
+	}
+	return cmd
+}
+
+func newAcknowledge() *cobra.Command {
+	var l adminFlags
+	cmd := &cobra.Command{
+		Use:   "acknowledge [QUEUE]",
+		Short: "End the report of messages that were lost to damage",
+		Long: "The list, the page and the metrics report lost messages until you acknowledge them, also after a " +
+			"restart. Without QUEUE, the command acknowledges the losses of all queues.",
+		Example: "  weida queue acknowledge /orders",
+		Args:    cobra.MaximumNArgs(1),
+	}
+	l.register(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		client := brokerapi.NewClient(l.admin)
+		queues, err := client.Queues(cmd.Context())
+		if err != nil {
+			return err
+		}
+		if len(args) > 0 {
+			q, err := find(queues, args[0])
+			if err != nil {
+				return err
+			}
+			queues = []brokerapi.Queue{q}
+		}
+		var all brokerapi.Acknowledged
+		for _, q := range queues {
+			done, err := client.Acknowledge(cmd.Context(), q.Path)
+			if err != nil {
+				return fmt.Errorf("%s: %w", q.Path, err)
+			}
+			all.Lost += done.Lost
+		}
+		if l.json {
+			return json.NewEncoder(cmd.OutOrStdout()).Encode(all)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), units.Count(all.Lost, "lost message"), "acknowledged")
+		return err
 	}
 	return cmd
 }

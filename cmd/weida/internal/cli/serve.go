@@ -41,12 +41,13 @@ func newServe() *cobra.Command {
 			"ADDRESS is weida://host:port/path (no host: every interface; port 0: a free one), " +
 			"the same with web:// for browsers and where UDP is blocked, " +
 			"weida+unix://<percent-encoded path of a socket>/path or, on Windows, weida+pipe://name/path. The " +
-			"last two are for processes of the same user, and --allow and --allow-ca do not apply to them.",
-		Example: "  weida serve --sink weida://:7443/logs > logs.txt\n" +
+			"last two are for processes of the same user, and --allow and --allow-ca do not apply to them. " +
+			"Any host but loopback needs --allow, --allow-ca or --anybody.",
+		Example: "  weida serve --sink weida://127.0.0.1:7443/logs > logs.txt\n" +
 			"  weida serve --sink --confirm --allow sha256:9f86… weida://:7443/logs >> logs.txt\n" +
 			"  weida serve --echo weida+unix://%2Frun%2Fuser%2F1000%2Fecho/echo\n" +
-			"  sensor | weida serve --pub --topics weida://:7443/sensors\n" +
-			"  weida serve --sink --framing raw --count 1 weida://:7443/file > backup.tar",
+			"  sensor | weida serve --pub --topics --anybody weida://:7443/sensors\n" +
+			"  weida serve --sink --framing raw --count 1 --allow sha256:9f86… weida://:7443/file > backup.tar",
 		Args: cobra.ExactArgs(1),
 	}
 	o.serverFlags.Register(cmd.Flags())
@@ -116,6 +117,9 @@ func (o *serveCmd) run(cmd *cobra.Command, address string) error {
 	if err != nil {
 		return err
 	}
+	if err := o.checkPeers(addr); err != nil {
+		return err
+	}
 	opts := weida.Options{}
 	switch {
 	case o.sink:
@@ -171,9 +175,6 @@ func (o *serveCmd) serve(ctx context.Context, cmd *cobra.Command, rt *weida.Runt
 		return err
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "serving %s%s\n", b.Authority, addr.Path)
-	if b.Open {
-		fmt.Fprintln(cmd.ErrOrStderr(), "any client can connect: use --allow to restrict access")
-	}
 	err = work()
 	o.awaitDisconnect(b)
 	return err

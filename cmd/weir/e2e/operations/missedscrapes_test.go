@@ -58,6 +58,7 @@ func symptomsOf(alert string) []symptom {
 			counter("weir_fsync_seconds_bucket", `le="+Inf"`, 100, 100),
 		},
 		"WeidaStoreFailing":         {{name: "weida_queue_store_failing", failing: 1, isRedetected: true}},
+		"WeidaMessagesLost":         {gauge("weida_queue_unacknowledged_lost_messages", 0, 9)},
 		"WeidaConnectorDegraded":    {gauge("weida_connector_ready", 1, 0)},
 		"WeidaClusterNoQuorum":      {gauge("weida_cluster_has_quorum", 1, 0)},
 		"WeidaQueueNoQuorum":        {gauge("weida_queue_has_quorum", 1, 0)},

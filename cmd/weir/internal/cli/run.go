@@ -107,7 +107,7 @@ func run(ctx context.Context, s streams, cfg config.Config, load func() (config.
 		UnreadConfig: unread,
 	})
 	if err != nil {
-		return filesystem.CurrentSandbox().Explain(err, cfg.OwnFiles().Dirs()...)
+		return filesystem.CurrentSandbox().Explain(cfg.OwnFiles().ExplainDenied(err), cfg.OwnFiles().Dirs()...)
 	}
 	freebind.Warn(logger, preflight.Addresses(&cfg)...)
 	logger.Info("configuration", "from", configuration.Describe(cfg.File))

@@ -38,7 +38,7 @@ async function refresh() {
 	const down = queues.filter(q => q.no_quorum), degraded = queues.filter(q => (q.current_replicas || 0) < q.replicas);
 	if (down.length) setStatus("taken", "bad", `No quorum for ${down.map(q => q.path).join(", ")}.`, warnings);
 	else if (ready.ok && degraded.length) setStatus("taken", "warn", `Replicas of ${degraded.map(q => q.path).join(", ")} are not current.`, warnings);
-	else if (ready.ok && warnings) setStatus("taken", "warn", `Accepting messages, but ${warnings.startsWith("connector ") ? "a connector" : "the cluster"} needs attention.`, warnings);
+	else if (ready.ok && warnings) setStatus("taken", "warn", `Accepting messages, but ${warnings.startsWith("connector ") ? "a connector" : warnings.startsWith("clients ") ? "a listener" : "the cluster"} needs attention.`, warnings);
 	else if (ready.ok) setStatus("taken", "good", "Accepting messages.", "");
 	else setStatus("taken", "bad", "Refusing messages.", why);
 	const waits = q => q.messages - q.unsettled - q.dead;
@@ -46,7 +46,9 @@ async function refresh() {
 	const unknown = queues.filter(q => q.unknown);
 	const stalled = queues.find(q => q.delivery_stall), unstored = queues.filter(q => q.store_error && q.messages > 0);
 	const failing = queues.filter(q => q.delayed > 0), old = queues.find(q => q.oldest_age_seconds >= OLD);
-	if (unknown.length) setStatus("processed", "warn", `The state of ${unknown.map(q => q.path).join(", ")} is unknown.`, "No node answers for it.");
+	const lossy = queues.filter(q => q.unacknowledged_lost > 0), lost = lossy.reduce((n, q) => n + q.unacknowledged_lost, 0);
+	if (lost) setStatus("processed", "bad", `${count(lost)} ${lost === 1 ? "message was" : "messages were"} lost from ${lossy.map(q => q.path).join(", ")}.`, "The log is damaged. Check the disk, and send them again if you can. Then run: weida queue acknowledge");
+	else if (unknown.length) setStatus("processed", "warn", `The state of ${unknown.map(q => q.path).join(", ")} is unknown.`, "No node answers for it.");
 	else if (unstored.length) setStatus("processed", "warn", `Messages in ${unstored.map(q => q.path).join(", ")} may be waiting for the store.`, "");
 	else if (stalled) setStatus("processed", "warn", `Delivery from ${stalled.path} is stalled.`, stalled.delivery_stall);
 	else if (unconsumed.length) setStatus("processed", "warn", `No consumers for ${unconsumed.map(q => q.path).join(", ")}.`, `${count(unconsumed.reduce((n, q) => n + waits(q), 0))} waiting. Are the consumers running and authorized?`);
@@ -54,7 +56,7 @@ async function refresh() {
 	else if (failing.length) setStatus("processed", "warn", `Consumers are returning messages to ${failing.map(q => q.path).join(", ")}.`, `${count(failing.reduce((n, q) => n + q.delayed, 0))} waiting to be tried again.`);
 	else if (old) setStatus("processed", "warn", `A message has been in ${old.path} for ${age(old.oldest_age_seconds)}.`, "Are its consumers slow or hung?");
 	else setStatus("processed", "good", queues.some(q => q.messages > 0) ? "Processing messages." : "Everything is processed.", "");
-	document.title = (ready.ok && !down.length ? "" : "! ") + "weida broker";
+	document.title = (ready.ok && !down.length && !lost ? "" : "! ") + "weida broker";
 
 	const row = (tag, cells) => {
 		const tr = make("tr", "");
@@ -62,9 +64,9 @@ async function refresh() {
 		return tr;
 	};
 	$("queues").replaceChildren(
-		row("th", [["Queue"], ["Waiting", 1], ["Oldest", 1], ["Unsettled", 1], ["Consumers", 1], ["Received/s", 1], ["Processed/s", 1], ["Requeued", 1], ["Dead letters", 1], ["Refused", 1], ["Size", 1]]),
+		row("th", [["Queue"], ["Waiting", 1], ["Oldest", 1], ["Unsettled", 1], ["Consumers", 1], ["Received/s", 1], ["Processed/s", 1], ["Requeued", 1], ["Dead letters", 1], ["Refused", 1], ["Lost", 1], ["Size", 1]]),
 		...queues.map(q => row("td", [[q.path + (q.state ? `, ${q.state}` : "") + (q.replicas && !q.no_quorum ? `, ${q.current_replicas || 0} of ${q.replicas} replicas current` : "") + (q.store_error ? `: ${q.store_error}` : "")], [count(waits(q)), 1], [q.messages ? age(q.oldest_age_seconds || 0) : "", 1], [count(q.unsettled), 1], [count(q.consumers), 1],
-			[count(rate(q.path, "admitted")), 1], [count(rate(q.path, "settled")), 1], [count(q.requeued), 1], [count(q.dead_lettered), 1], [count(q.refused), 1], [size(q.bytes), 1]]
+			[count(rate(q.path, "admitted")), 1], [count(rate(q.path, "settled")), 1], [count(q.requeued), 1], [count(q.dead_lettered), 1], [count(q.refused), 1], [count(q.lost || 0), 1], [size(q.bytes), 1]]
 			.map(([text, n]) => [n && q.unknown ? "?" : text, n]))));
 	$("hint").textContent = "To see messages: weida queue peek QUEUE";
 }
