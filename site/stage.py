@@ -16,6 +16,9 @@ PICTURES = {".gif", ".png", ".svg"}
 
 CODE_BLOCK = re.compile(r"^( *)(`{3,})(\w*)[^\n]*\n(.*?^\1\2$)", re.MULTILINE | re.DOTALL)
 LINK = re.compile(r"\[([^\[\]]*)\]\((?!\w+:|#)([^)\s#]+)(#[^)\s]*)?\)")
+PICTURE = re.compile(r"(?<!\[)!\[[^\[\]]*\]\(([^)\s]+)\)")
+# This matches a numbered item with its indented lines, or a code block that must stay as it is.
+NUMBERED_ITEM = re.compile(r"^(`{3,})(?s:.*?)^\1$|^(\d\. .*(?:\n+   .*)+)", re.MULTILINE)
 NESTED_ITEM = re.compile(r"^  - .*(?:\n    .*)*", re.MULTILINE)
 
 
@@ -44,11 +47,21 @@ def adapt_prose(text: str, page: Path, linked: list[Path]) -> str:
 
     # Python-Markdown nests a list only if it is indented by four spaces.
     text = NESTED_ITEM.sub(lambda item: "  " + item.group().replace("\n", "\n  "), text)
-    return LINK.sub(adapt_link, text)
+    # A click on a picture shows it at its full size.
+    return PICTURE.sub(r"[\g<0>](\1)", LINK.sub(adapt_link, text))
+
+
+def adapt_item(match: re.Match[str]) -> str:
+    """Python-Markdown needs four spaces before an item's further blocks, and an empty line after the last one."""
+    item = match.group(2)
+    if item is None:
+        return match.group()
+    end = "\n" if "\n\n" in item else ""
+    return item.replace("\n   ", "\n    ") + end
 
 
 def adapt_page(page: Path, linked: list[Path]) -> str:
-    text = page.read_text(encoding="utf-8")
+    text = NUMBERED_ITEM.sub(adapt_item, page.read_text(encoding="utf-8"))
     parts = []
     position = 0
     for block in CODE_BLOCK.finditer(text):

@@ -131,6 +131,9 @@ type Opener struct {
 // Opener returns an opener for the log's records and dead letters.
 func (t *Table) Opener() *Opener { return &Opener{table: t} }
 
+// Table returns the table that o belongs to.
+func (o *Opener) Table() *Table { return o.table }
+
 // SourceName returns the name of the source that has stored the records with that number in this log.
 func (o *Opener) SourceName(source record.Source) string { return o.table.routes[source].origin.Source }
 

@@ -310,7 +310,7 @@ func TestPageShowsAnOutboxAndTheHandoff(t *testing.T) {
 
 	v := view{t: t, ctx: chromium, log: p.Log}
 	v.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile), chromedp.Navigate(proxy.URL))
-	v.awaitRefreshes(1)
+	v.awaitText("dead-more", "has the dead letters of its rows")
 	shown := eval[string](v, "document.body.innerText")
 	for _, want := range []string{
 		"standby; " + markup + `\u202e holds the lease`, "about 1,200", "+ withdrawn",
@@ -352,8 +352,7 @@ func TestOwnersPage(t *testing.T) {
 	for i := range 2 {
 		weirtest.PushText(t, dir, fmt.Sprintf("bad order %d \u202egnp.exe", i))
 	}
-	open := launchtest.Start(t, exec.Command(weirtest.Binary(t), "open", "--print", "--data-dir", dir))
-	address := open.AwaitLine(open.Out, "")
+	_, address := openOwnersPage(t, dir)
 	v := view{t: t, ctx: chromium, log: p.Log}
 	v.do(chromedp.EmulateViewport(1200, 900), chromedp.Navigate(address))
 	v.until(`document.querySelectorAll("#dead tr").length === 3`)
@@ -372,11 +371,7 @@ func TestOwnersPage(t *testing.T) {
 		}
 	}
 
-	press := func(button string) {
-		t.Helper()
-		v.do(chromedp.Focus(button), chromedp.KeyEvent("\r"))
-	}
-	press("#dead tr:nth-child(2) td:last-child button:nth-child(1)")
+	v.press("#dead tr:nth-child(2) td:last-child button:nth-child(1)")
 	v.until(`document.getElementById("letter").open && document.getElementById("letter-text").textContent.includes("bad order")`)
 	if text := v.text("letter-text"); !strings.Contains(text, `\u202egnp.exe`) {
 		t.Errorf("the record can change the direction of text: %q", text)
@@ -389,11 +384,11 @@ func TestOwnersPage(t *testing.T) {
 	v.until(`[...document.querySelectorAll("#dead td.n")].slice(0, 3)
 		.map(td => getComputedStyle(td, "::before").content).join() === '"Status","Attempts","Size"'`)
 	eval[bool](v, "(window.confirm = () => true)()")
-	press("#dead tr:nth-child(2) td:last-child button:nth-child(3)")
+	v.press("#dead tr:nth-child(2) td:last-child button:nth-child(3)")
 	v.until(`document.querySelectorAll("#dead tr").length === 2`)
-	press("#pause")
+	v.press("#pause")
 	v.until(`document.getElementById("delivered").textContent.includes("paused")`)
-	press("#pause")
+	v.press("#pause")
 	v.until(`document.getElementById("delivered").textContent.includes("1 record is parked")`)
 
 	p.Kill()

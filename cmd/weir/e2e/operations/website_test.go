@@ -47,4 +47,9 @@ func TestTheWebsiteFindsAPage(t *testing.T) {
 	v.do(chromedp.Navigate(eval[string](v, `document.querySelector('.md-search-result `+result+`').href`)))
 	v.until(`document.querySelector(":target").textContent.startsWith("Busy keys")`)
 	wantNothingBlocked()
+
+	v.do(chromedp.Navigate(server.URL + "/docs/operations/monitoring.html"))
+	v.until(`[...document.querySelectorAll("article img")].slice(0, 6).every(img => img.width > 500 && img.closest("a").href === img.src)`)
+	v.do(chromedp.Navigate(server.URL + "/CONTRIBUTING.html"))
+	v.until(`document.querySelectorAll("#adding-a-source + p + ol > li").length === 4`)
 }

@@ -230,6 +230,24 @@ func TestRowsThatFail(t *testing.T) {
 			s.wantText(a.run("deadletter", "drop", "--yes", id), "1 dead letter dropped", deletes)
 			s.awaitRows(0)
 		},
+		"a dead row is found by its columns, and a standby names the weir that has it": func(s *site) {
+			s.sql("INSERT INTO outbox (aggregate) VALUES ('order-24')")
+			a := s.start(settings{})
+			a.awaitDead(1)
+			s.wantText(a.run("where", "order-24"), "aggregate=order-24", "dead")
+			s.wantText(a.run("deadletter", "list", "--contains", "order-24"), "aggregate=order-24")
+			s.wantText(a.run("deadletter", "export"), `"aggregate":"order-24"`)
+			b := s.start(settings{})
+			holder := b.awaitRole(outboxsource.RoleStandby).Holder
+			for _, command := range []string{
+				"deadletter list", "deadletter export", "deadletter show abcd", "deadletter requeue --all",
+				"deadletter drop --all", "deadletter drop --all --yes", "where order-24",
+			} {
+				said := b.fail(strings.Fields(command)...)
+				s.wantText(said, holder+" holds the lease")
+				s.wantEqual(command+" reports an empty queue", strings.Contains(said, "0 records"), false)
+			}
+		},
 		"a body that is NULL, empty or too large is a dead letter at every sink": func(s *site) {
 			s.sql(`ALTER TABLE outbox ALTER payload TYPE text;
 				INSERT INTO outbox (aggregate, payload) VALUES (1, NULL), (2, ''), (3, repeat('x', 20000000)), (4, 'good')`)

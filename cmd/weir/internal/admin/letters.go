@@ -9,24 +9,30 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"sync"
-	"time"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
+	"github.com/weir-agent/weir/cmd/weir/internal/original"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// LetterChange selects dead letters: all of them, or those with the given id prefixes. A requeue also takes the
-// event ids of webhooks.
+// LetterChange selects dead letters: all of them, those of a filter, or those with the given id prefixes. A requeue
+// also takes the event ids of webhooks.
 type LetterChange struct {
 	Sink string   `json:"sink,omitempty"` // the sink that rejected them; empty for any
 	All  bool     `json:"all,omitempty"`
 	IDs  []string `json:"ids,omitempty"`
-	// IncludeParked makes a drop of All take the parked and requeued records too.
+	// Where selects like All, but only the letters that meet its conditions.
+	Where LetterFilter `json:"where,omitzero"`
+	// IncludeParked makes a drop without IDs take the parked and requeued records too.
 	IncludeParked bool `json:"include_parked,omitempty"`
+
+	requeues *requeueLog // if not nil, it follows a requeue
 }
+
+// IsSearch reports whether c selects whatever letters there are, instead of naming them.
+func (c LetterChange) IsSearch() bool { return c.All || !c.Where.IsZero() }
 
 // LetterResult reports how many letters were changed, and any errors.
 type LetterResult struct {
@@ -67,6 +73,12 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 		return LetterResult{Error: fmt.Sprintf("sink %s is removed, and its records go to no other sink: give a sink that "+
 			"name again and restart weir, or export them with weir deadletter export", change.Sink)}
 	}
+	if len(change.IDs) > 0 && !change.Where.IsZero() {
+		return LetterResult{Error: "select letters either by their ids or by conditions"}
+	}
+	if err := change.Where.Check(stores); err != nil {
+		return LetterResult{Error: err.Error()}
+	}
 	var res LetterResult
 	var errs []error
 	ids := make([][]record.ID, len(stores))
@@ -84,8 +96,13 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 	for _, u := range findOwnIDsIn(stores, opener, unknown, ids) {
 		errs = append(errs, u.err)
 	}
+	events := original.NewReader(opener)
 	for i, s := range stores {
-		chunks, err := s.selectLetters(ids[i], change.All, verb == "requeue" || change.IncludeParked, &res)
+		var found iter.Seq2[deadletter.Letter, error]
+		if change.IsSearch() {
+			found = s.Select(change.Where, events)
+		}
+		chunks, err := s.selectLetters(ids[i], found, verb == "requeue" || change.IncludeParked, &res)
 		errs = append(errs, err)
 		if verb != "requeue" {
 			s.countOriginals(chunks, opener, &res)
@@ -98,16 +115,24 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 			do = s.Drop
 			errs = append(errs, s.announceDrop(chunks))
 		}
+		isFollowed := verb == "requeue" && change.requeues != nil
+		var undelivered uint64
+		if isFollowed {
+			undelivered = change.requeues.undelivered(s.Sink)
+		}
 		for _, some := range chunks {
 			changed, err := do(ctx, some...)
 			res.Changed += changed
-			if change.All { // The drain may have delivered some of them since they were selected.
+			if change.IsSearch() { // The drain may have delivered some of them since they were selected.
 				err = withoutNotFound(err)
 			}
 			errs = append(errs, err)
 		}
+		if isFollowed {
+			change.requeues.add(s, chunks, undelivered)
+		}
 	}
-	if change.All && verb != PreviewDrop {
+	if change.IsSearch() && verb != PreviewDrop {
 		errs = append(errs, LeftOut(leftOut))
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -155,26 +180,20 @@ func (s LetterStore) Failures() iter.Seq2[deadletter.Letter, error] {
 	}
 }
 
-// failures describes the letters of Failures, for a sink that is configured.
-func failures(st deadletter.Stats) [3]deadletter.Amount {
-	return [3]deadletter.Amount{
-		st.Of(deadletter.Dead), st.Of(deadletter.Requeued), st.Of(deadletter.Failed, deadletter.Blocked),
-	}
-}
-
-// selectLetters returns the ids to change, and counts the parked records in res. It returns chunks, because one
-// slice with a million ids would overshoot the memory limit while it grows.
-func (s LetterStore) selectLetters(ids []record.ID, all, withParked bool, res *LetterResult,
+// selectLetters returns ids and those of the letters found, which may be nil, and counts the parked records in res.
+// It returns chunks, because one slice with a million ids would overshoot the memory limit while it grows.
+func (s LetterStore) selectLetters(ids []record.ID, found iter.Seq2[deadletter.Letter, error], withParked bool,
+	res *LetterResult,
 ) (chunks [][]record.ID, unreadable error) {
 	for _, id := range ids {
 		if letter, err := s.Get(id); err == nil && letter.Kind() != deadletter.Dead {
 			res.Parked++
 		}
 	}
-	if !all {
+	if found == nil {
 		return slices.Collect(slices.Chunk(ids, changeChunk)), nil
 	}
-	for letter, err := range s.Failures() {
+	for letter, err := range found {
 		switch parked := letter.Kind() != deadletter.Dead; {
 		case err != nil:
 			unreadable = errors.Join(unreadable, err) // those letters are left alone
@@ -283,8 +302,35 @@ func findIn(stores []LetterStore, text string, ids [][]record.ID) error {
 	return missing
 }
 
+// opener returns a new opener for the dead letters, or nil.
+func (o Options) opener() *opening.Opener {
+	if o.Records == nil {
+		return nil
+	}
+	return o.Records.Opener()
+}
+
+// showEvent answers with a Letter that has its whole event.
+func (o Options) showEvent(w http.ResponseWriter, r *http.Request) {
+	sink := o.presentName(r.URL.Query().Get("sink"))
+	for _, s := range o.Letters {
+		id, err := s.Find(r.PathValue("id"))
+		if err != nil || sink != "" && sink != s.Sink {
+			continue
+		}
+		if l, err := s.Get(id); err == nil {
+			shown := describeLetter(s.Sink, &l)
+			shown.Event = s.Event(original.NewReader(o.opener()), &l)
+			httpadmin.JSON(w, shown)
+			return
+		}
+	}
+	httpadmin.Text(w, http.StatusNotFound, "there is no such dead letter\n")
+}
+
 // letterRoutes adds the owner-only routes that read, requeue and drop dead letters.
-func (o Options) letterRoutes(mux *http.ServeMux) {
+func (o Options) letterRoutes(mux *http.ServeMux, lister *letterLister) {
+	mux.HandleFunc("GET /api/v1/deadletter/{id}/event", o.showEvent)
 	mux.HandleFunc("GET /api/v1/deadletter/{id}", func(w http.ResponseWriter, r *http.Request) {
 		for _, s := range o.Letters {
 			id, err := s.Find(r.PathValue("id"))
@@ -309,76 +355,10 @@ func (o Options) letterRoutes(mux *http.ServeMux) {
 				return
 			}
 			change.Sink = o.presentName(change.Sink)
-			var opener *opening.Opener
-			if o.Records != nil {
-				opener = o.Records.Opener()
-			}
+			change.requeues = lister.requeues
+			opener := o.opener()
+			defer lister.hurry()
 			httpadmin.JSON(w, ChangeLetters(r.Context(), o.Letters, opener, verb, change))
 		})
-	}
-}
-
-// OwnerOnly replaces an endpoint's response in output that other users can read.
-const OwnerOnly = "shown by weir open and weir deadletter list"
-
-// letterCache caches the oldest letters of each sink. It is refreshed at most once per
-// letterRefreshInterval, and only if the stores' counts have changed.
-type letterCache struct {
-	stores []LetterStore
-	owner  bool // include the endpoint's responses
-
-	mu   sync.Mutex
-	last Letters // guarded by mu
-	seen []deadletter.Stats
-	read time.Time
-}
-
-const (
-	shownLetters          = 100
-	shownBytes            = 64 << 20 // limit on the payload bytes read per refresh
-	letterRefreshInterval = 2 * time.Second
-)
-
-func (c *letterCache) get() Letters {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	var now []deadletter.Stats
-	for _, s := range c.stores {
-		now = append(now, s.Stats())
-	}
-	same := slices.EqualFunc(now, c.seen, func(a, b deadletter.Stats) bool { return failures(a) == failures(b) })
-	if !c.read.IsZero() && (same || time.Since(c.read) < letterRefreshInterval) {
-		return c.last
-	}
-	c.last, c.seen, c.read = Letters{Letters: []Letter{}}, now, time.Now()
-	for i, s := range c.stores {
-		for _, some := range failures(now[i]) {
-			c.last.Records += some.Letters
-		}
-		c.last.add(s, shownLetters/len(c.stores), shownBytes/len(c.stores), c.owner)
-	}
-	return c.last
-}
-
-// add adds the oldest letters of a store.
-func (l *Letters) add(s LetterStore, limit, bytes int, owner bool) {
-	for letter, err := range s.Failures() {
-		if err != nil {
-			l.Error = err.Error()
-			continue
-		}
-		if !owner {
-			letter.Reason = OwnerOnly
-		}
-		l.Letters = append(l.Letters, Letter{
-			ID: letter.ID.String(), Sink: s.Sink, Shard: letter.Shard, Bytes: len(letter.Payload),
-			Status: letter.Status,
-			Reason: letter.Reason, Attempts: letter.Attempts, Died: letter.Died,
-			Requeued: letter.Kind() == deadletter.Requeued, State: letter.State(),
-		})
-		limit--
-		if bytes -= len(letter.Payload); limit <= 0 || bytes < 0 {
-			return
-		}
 	}
 }

@@ -18,8 +18,10 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weir/internal/history"
+	"github.com/weir-agent/weir/cmd/weir/internal/original"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/sources/outboxsource"
 	"github.com/weir-agent/weir/wab/record"
@@ -83,6 +85,8 @@ type LetterStore struct {
 	// Outboxes names the outbox sources, and HandsOff says whether the hand-off copies this sink's letters.
 	Outboxes []string
 	HandsOff bool
+	// OrderKey, if not nil, returns the sink's drain.order_key.
+	OrderKey func() field.Template
 	// Dropping, if not nil, is called before letters are dropped.
 	Dropping func([]record.Coordinate) error
 }
@@ -118,17 +122,20 @@ func (o Options) Handler(local bool) http.Handler {
 	mux.HandleFunc("GET /api/v1/status", func(w http.ResponseWriter, _ *http.Request) {
 		st := o.Status(local)
 		st.Owner = local
+		w.Header().Set("Weir-Time", time.Now().Format(time.RFC3339Nano)) // the page uses this clock, and its zone
 		httpadmin.JSON(w, st)
 	})
 	mux.HandleFunc("GET /api/v1/history", o.history)
-	cache := letterCache{stores: configured(o.Letters), owner: local}
-	mux.HandleFunc("GET /api/v1/deadletters", func(w http.ResponseWriter, _ *http.Request) {
-		httpadmin.JSON(w, cache.get())
-	})
+	lister := &letterLister{stores: configured(o.Letters)}
+	if local {
+		lister.events = original.NewReader(o.opener())
+		lister.requeues = &requeueLog{undelivered: o.undelivered}
+	}
+	mux.HandleFunc("GET /api/v1/deadletters", lister.ServeHTTP)
 	mux.Handle("GET /metrics", o.Metrics)
 	if local {
 		o.changeRoutes(mux)
-		o.letterRoutes(mux)
+		o.letterRoutes(mux, lister)
 		o.nameRoutes(mux)
 		o.balanceRoutes(mux)
 		o.replayRoutes(mux)

@@ -492,28 +492,6 @@ type ReloadResult struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Letter is a dead letter as listed on the page. It omits the payload, which only the daemon's user
-// may read.
-type Letter struct {
-	ID       string    `json:"id"`
-	Sink     string    `json:"sink"` // the sink that rejected it
-	Shard    int       `json:"shard"`
-	Bytes    int       `json:"bytes"`
-	Status   int       `json:"status"`
-	Reason   string    `json:"reason"`
-	Attempts int       `json:"attempts"`
-	Died     time.Time `json:"died"`
-	Requeued bool      `json:"requeued"`
-	State    string    `json:"state"` // final, parked or requeued
-}
-
-// Letters lists the oldest dead letters.
-type Letters struct {
-	Records int64    `json:"records"` // total in all stores
-	Letters []Letter `json:"letters"`
-	Error   string   `json:"error,omitempty"`
-}
-
 // Writers describes the producers, files and idempotency keys whose records are stored once.
 type Writers struct {
 	Known     int    `json:"known"`

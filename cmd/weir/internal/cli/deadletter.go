@@ -9,18 +9,19 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"text/tabwriter"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/cmd/weir/internal/original"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/base/units"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/wab/record"
@@ -42,6 +43,28 @@ type letters struct {
 	stores []admin.LetterStore
 	dirs   []*vfs.Dir
 	opener *opening.Opener
+	events *original.Reader
+	filter admin.LetterFilter
+	// standby says which weir has the dead letters of an outbox, or is nil.
+	standby error
+}
+
+// each visits the letters of the filter. It goes on after those that cannot be read, and returns their errors too.
+func (l *letters) each(visit func(admin.LetterStore, deadletter.Letter) error) (unreadable error) {
+	for _, store := range l.stores {
+		for letter, err := range store.Select(l.filter, l.events) {
+			if err != nil {
+				unreadable = errors.Join(unreadable, err)
+			} else if err := visit(store, letter); err != nil {
+				return errors.Join(unreadable, err)
+			}
+		}
+	}
+	return unreadable
+}
+
+func (l *letters) hasLetters() bool {
+	return slices.ContainsFunc(l.stores, func(s admin.LetterStore) bool { return s.Stats().Letters > 0 })
 }
 
 func (l *letters) close() error {
@@ -74,6 +97,8 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 	}
 	routes, _ := inventory.ReadNumbers(cfg.WAB.Dir) // without them, letters are shown as they are stored
 	l := &letters{opener: routes.Opening(0).Opener()}
+	l.events = original.NewReader(l.opener)
+	orderKeys := cfg.OrderKeys()
 	for _, name := range names {
 		dir, err := vfs.OpenDir(filepath.Join(cfg.WAB.Dir, datadir.DeadLetterDir(name)))
 		if len(names) > 1 && errors.Is(err, os.ErrNotExist) {
@@ -89,8 +114,9 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 			return nil, errors.Join(err, l.close())
 		}
 		l.stores = append(l.stores, admin.LetterStore{
-			Removed: !cfg.HasSink(name),
-			Sink:    name, Store: store, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn() && cfg.HasSink(name),
+			OrderKey: func() field.Template { return orderKeys[name] },
+			Removed:  !cfg.HasSink(name),
+			Sink:     name, Store: store, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn() && cfg.HasSink(name),
 			Dropping: func(letters []record.Coordinate) error { return countDropped(cfg.WAB.Dir, name, letters) },
 		})
 	}
@@ -109,7 +135,13 @@ func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) 
 		}
 		l, err := openLetters(cfg, *sink, true)
 		if err == nil {
+			l.standby = checkStandby(cmd.Context(), cfg.Admin.Socket)
 			err = run(l, args)
+			if l.standby != nil && err == nil && l.hasLetters() {
+				fmt.Fprintln(cmd.ErrOrStderr(), "weir:", l.standby)
+			} else {
+				err = errors.Join(err, l.standby)
+			}
 			if *sink == "" && len(args) == 0 {
 				l.addRemoved(cfg)
 				if leftOut := admin.LeftOut(l.stores); leftOut != nil {
@@ -125,16 +157,19 @@ func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) 
 	}
 }
 
-// column returns text as a cell of the SINK column, which is omitted if there is only one sink.
-func (l *letters) column(text string) string {
-	if len(l.stores) == 1 {
-		return ""
-	}
-	return text + "\t"
+// withFilteredLetters is like withLetters, and adds the flags that select some of the letters.
+func withFilteredLetters(cmd *cobra.Command, run func(*letters) error) {
+	filter := filterFlags(cmd)
+	withLetters(cmd, func(l *letters, _ []string) (err error) {
+		if l.filter, err = filter(); err != nil {
+			return err
+		}
+		if err := l.filter.Check(l.stores); err != nil {
+			return askForConfig(cmd, err)
+		}
+		return run(l)
+	})
 }
-
-// shownReason is the number of characters of a reason shown on a terminal.
-const shownReason = 60
 
 // shortID returns a prefix of id that all commands accept.
 func shortID(id record.ID) string { return strings.TrimPrefix(id.String(), "sha256:")[:12] }
@@ -149,24 +184,40 @@ type payloadForm struct {
 func payloadFlags(cmd *cobra.Command) *payloadForm {
 	var form payloadForm
 	cmd.Flags().BoolVar(&form.base64, "base64", false, `in JSON, put base64 in "payload" too, instead of the text`)
-	cmd.Flags().BoolVar(&form.once, "one-payload", false, `in JSON, leave out "payload_base64" if "payload" is there`)
+	cmd.Flags().BoolVar(&form.once, "one-payload", false, `in JSON, leave out "payload_base64" and "body" if they repeat "payload"`)
 	return &form
 }
 
 // letterJSON returns a letter as a JSON object.
-func (l *letters) letterJSON(letter deadletter.Letter, form payloadForm) ([]byte, error) {
-	var origin *firstWeir
-	letter.Payload, origin = unwrap(l.opener, letter.Record)
-	text, err := json.Marshal(letter)
-	if err != nil || form == (payloadForm{}) && origin == nil {
-		return text, err
+func (l *letters) letterJSON(store admin.LetterStore, letter deadletter.Letter, form payloadForm) ([]byte, error) {
+	more := struct {
+		Sink string `json:"sink"`
+		original.Event
+		Origin *firstWeir `json:"origin,omitempty"`
+	}{Sink: store.Sink, Event: store.Event(l.events, &letter)}
+	letter.Payload, more.Origin = unwrap(l.opener, letter.Record)
+	if form.once && more.Body == string(letter.Payload) {
+		more.Body = ""
 	}
+	text, err := json.Marshal(letter)
+	if err == nil && form != (payloadForm{}) {
+		text, err = form.apply(text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	added, err := json.Marshal(more)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(text[:len(text)-1], []byte(","), added[1:]), nil
+}
+
+// apply gives the JSON of a letter that form.
+func (form payloadForm) apply(text []byte) ([]byte, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(text, &fields); err != nil {
 		return nil, err
-	}
-	if origin != nil {
-		fields["origin"], _ = json.Marshal(origin) // cannot fail
 	}
 	if form.base64 {
 		fields["payload"] = fields["payload_base64"]
@@ -178,57 +229,13 @@ func (l *letters) letterJSON(letter deadletter.Letter, form payloadForm) ([]byte
 }
 
 // printLetterLine prints a letter as one line of JSON.
-func (l *letters) printLetterLine(out io.Writer, letter deadletter.Letter, form payloadForm) error {
-	text, err := l.letterJSON(letter, form)
+func (l *letters) printLetterLine(out io.Writer, store admin.LetterStore, letter deadletter.Letter, form payloadForm,
+) error {
+	text, err := l.letterJSON(store, letter, form)
 	if err == nil {
 		_, err = (&safeJSON{out: out}).Write(append(text, '\n'))
 	}
 	return err
-}
-
-func newDeadletterList(s streams) *cobra.Command {
-	cmd := &cobra.Command{
-		Use: "list", Short: "List the dead letters and parked records",
-		Long: "Lists the records in the dead-letter queue, with the reason for each failure. weir retries parked " +
-			"records automatically. Dead records stay until you requeue or drop them. In JSON, a dead record has " +
-			"the state final, and a parked record has the state parked or requeued.",
-		Example: "  weir deadletter list --json | jq -r .reason | sort | uniq -c",
-	}
-	asJSON := cmd.Flags().Bool("json", false, "print JSON, one object per line, with the payload")
-	form := payloadFlags(cmd)
-	withLetters(cmd, func(l *letters, _ []string) error {
-		w := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
-		if !*asJSON {
-			fmt.Fprintln(w, l.column("SINK")+"ID\tFAILED\tSTATUS\tATTEMPTS\tBYTES\tSTATE\tREASON")
-		}
-		var faults error
-		for _, store := range l.stores {
-			for letter, err := range store.Failures() {
-				switch {
-				case err != nil:
-					faults = errors.Join(faults, err)
-				case *asJSON:
-					if err := l.printLetterLine(s.out, letter, *form); err != nil {
-						return err
-					}
-				default:
-					state := "dead"
-					if letter.Kind() != deadletter.Dead {
-						state = "parked"
-					}
-					reason := letter.Reason
-					if r := []rune(reason); len(r) > shownReason && isTerminal(s.out) {
-						reason = string(r[:shownReason]) + "…"
-					}
-					fmt.Fprintf(w, "%s%s\t%s\t%d\t%d\t%d\t%s\t%s\n", l.column(store.Sink), shortID(letter.ID),
-						letter.Died.Format(time.RFC3339), letter.Status, letter.Attempts, len(letter.Payload), state,
-						reason)
-				}
-			}
-		}
-		return errors.Join(w.Flush(), faults)
-	})
-	return cmd
 }
 
 func newDeadletterShow(s streams) *cobra.Command {
@@ -250,7 +257,7 @@ func newDeadletterShow(s streams) *cobra.Command {
 			}
 			if err != nil {
 				missing = append(missing, err)
-			} else if err := l.printLetter(s.out, letter, *form); err != nil {
+			} else if err := l.printLetter(s.out, store, letter, *form); err != nil {
 				return err
 			}
 		}
@@ -275,7 +282,7 @@ func (l *letters) showOwnID(out io.Writer, text string, form payloadForm, missin
 			if err != nil {
 				return err
 			}
-			if err := l.printLetter(out, letter, form); err != nil {
+			if err := l.printLetter(out, store, letter, form); err != nil {
 				return err
 			}
 		}
@@ -295,7 +302,7 @@ func (l *letters) showEvent(out io.Writer, event string, form payloadForm, missi
 			if err != nil {
 				return err
 			}
-			if err := l.printLetter(out, letter, form); err != nil {
+			if err := l.printLetter(out, store, letter, form); err != nil {
 				return err
 			}
 			shown++
@@ -309,8 +316,8 @@ func (l *letters) showEvent(out io.Writer, event string, form payloadForm, missi
 
 // printLetter prints a letter as JSON. If the payload is a stored HTTP request, it is also shown
 // decoded.
-func (l *letters) printLetter(out io.Writer, letter deadletter.Letter, form payloadForm) error {
-	text, err := l.letterJSON(letter, form)
+func (l *letters) printLetter(out io.Writer, store admin.LetterStore, letter deadletter.Letter, form payloadForm) error {
+	text, err := l.letterJSON(store, letter, form)
 	if err != nil {
 		return err
 	}
@@ -333,22 +340,26 @@ func (l *letters) printLetter(out io.Writer, letter deadletter.Letter, form payl
 func newDeadletterExport(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "export", Short: "Export the dead-letter queue as JSON lines",
-		Long: "Writes all dead letters and parked records to standard output, and leaves them in the queue. The " +
+		Long: "Writes the dead letters and parked records to standard output, and leaves them in the queue. The " +
 			"export is for inspection and archiving: no command imports it. To deliver the records, use weir " +
 			"deadletter requeue.",
 		Example: "  weir deadletter export > letters.jsonl",
 	}
 	form := payloadFlags(cmd)
-	withLetters(cmd, func(l *letters, _ []string) error {
+	withFilteredLetters(cmd, func(l *letters) error {
 		out, done := outputWithProgress(s)
 		n := 0
-		var err error
-		for _, store := range l.stores {
-			some, failed := l.export(store, out, *form)
-			n, err = n+some, errors.Join(err, failed)
-		}
+		err := l.each(func(store admin.LetterStore, letter deadletter.Letter) error {
+			if err := l.printLetterLine(out, store, letter, *form); err != nil {
+				return err
+			}
+			n++
+			return nil
+		})
 		done()
-		fmt.Fprintf(s.err, "%s exported\n", units.Count(n, "record"))
+		if n > 0 || l.standby == nil {
+			fmt.Fprintf(s.err, "%s exported\n", units.Count(n, "record"))
+		}
 		l.noteSpilled(s.err)
 		return err
 	})
@@ -365,19 +376,4 @@ func (l *letters) noteSpilled(w io.Writer) {
 		fmt.Fprintf(w, "left out: %s of busy order keys, which are backlog. To print those too, run: weir replay "+
 			"--since all --stdout\n", units.Count(n, "record"))
 	}
-}
-
-// export prints each letter of a store as a line of JSON.
-func (l *letters) export(store admin.LetterStore, out io.Writer, form payloadForm) (n int, unreadable error) {
-	for letter, err := range store.Failures() {
-		if err != nil {
-			unreadable = errors.Join(unreadable, err)
-			continue
-		}
-		if err := l.printLetterLine(out, letter, form); err != nil {
-			return n, err
-		}
-		n++
-	}
-	return n, unreadable
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httputil"
 	"os/exec"
@@ -81,7 +82,12 @@ func proxyTo(c *adminClient) http.Handler {
 	}
 }
 
-const pageCookie = "weir-open"
+// pageCookie returns the name of the cookie for a request. It has the port, because a browser shares its cookies among
+// the ports of a host, and a second weir open must not replace the cookie of the first.
+func pageCookie(r *http.Request) string {
+	_, port, _ := net.SplitHostPort(r.Host) // empty for port 80
+	return "weir-open-" + port
+}
 
 // guard admits a single browser. The token in the URL can be exchanged once for a cookie, which is
 // accepted only on same-origin requests.
@@ -95,7 +101,7 @@ func guard(token string, next http.Handler) http.Handler {
 			select {
 			case <-unused:
 				http.SetCookie(w, &http.Cookie{
-					Name: pageCookie, Value: cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode,
+					Name: pageCookie(r), Value: cookie, Path: "/", HttpOnly: true, SameSite: http.SameSiteStrictMode,
 					Expires: time.Now().Add(24 * time.Hour),
 				})
 				http.Redirect(w, r, "/", http.StatusSeeOther)
@@ -104,7 +110,7 @@ func guard(token string, next http.Handler) http.Handler {
 			}
 			return
 		}
-		got, err := r.Cookie(pageCookie)
+		got, err := r.Cookie(pageCookie(r))
 		origin := r.Header.Get("Origin")
 		if err != nil || !equal(got.Value, cookie) || origin != "" && origin != "http://"+r.Host {
 			http.Error(w, "open the address that weir open prints", http.StatusForbidden)

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/condition"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/locate"
+	"github.com/weir-agent/weir/cmd/weir/internal/original"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/sources/outboxsource"
@@ -34,9 +35,9 @@ func newWhere(s streams) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "where COORDINATE|ID|TEXT", Short: "Show the delivery state of a record",
 		Long: "Shows for each sink whether a record is waiting, delivered, parked, dead, given up or unknown, and " +
-			"why. Identify the record by text that it contains, by at least 8 digits of its id, by a webhook's " +
-			"event id, or by the coordinate that weir push --tracked prints. Only a coordinate finds a record " +
-			"that is no longer on disk; wab.retention keeps delivered records there. " +
+			"why. Identify the record by text in its body or its fields, by at least 8 digits of its id, by a " +
+			"webhook's event id, or by the coordinate that weir push --tracked prints. Only a coordinate finds a " +
+			"record that is no longer on disk; wab.retention keeps delivered records there. " +
 			"The command reads the data directory, so it must run as weir's user or root, and works while " +
 			"the daemon is stopped. Exits with status 1 if nothing is found.",
 		Example: "  weir where order-1042\n  weir where sha256:5feceb66ffc8\n" +
@@ -61,7 +62,11 @@ func newWhere(s streams) *cobra.Command {
 		if err != nil {
 			return askForConfig(cmd, err)
 		}
-		return printFound(s, found, o.asJSON, describeOtherPlaces(&cfg))
+		err = printFound(s, found, o.asJSON, describeOtherPlaces(&cfg))
+		if len(found.Records) == 0 {
+			err = errors.Join(err, checkStandby(cmd.Context(), cfg.Admin.Socket))
+		}
+		return err
 	}
 	return cmd
 }
@@ -198,6 +203,9 @@ func printWhere(out io.Writer, r *locate.Record) {
 	fmt.Fprintln(out, sinks.CleanReason(r.Segment), r.Index)
 	if r.ID != "" {
 		fmt.Fprintf(out, "  %s\n  %q\n", r.ID, r.Start)
+		if len(r.Fields) > 0 {
+			fmt.Fprintf(out, "  fields %s\n", sinks.CleanReason(strings.Join(original.DescribeFields(r.Fields), " ")))
+		}
 		if r.EventID != "" {
 			fmt.Fprintf(out, "  event %s\n", sinks.CleanReason(r.EventID))
 		}

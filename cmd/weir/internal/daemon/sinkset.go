@@ -18,6 +18,7 @@ import (
 	"github.com/weir-agent/weir/engine"
 	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/internal/delivery/host"
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/internal/system/filesystem"
 	"github.com/weir-agent/weir/sinks"
@@ -195,8 +196,13 @@ func (set *sinkSet) letters() (all []admin.LetterStore) {
 			v.NoteDropping(set.settings.config().WAB.Dir, letters)
 			return nil
 		}
+		orderKey := func() field.Template {
+			present := set.settings.config()
+			return present.OrderKeys()[v.Name]
+		}
 		all = append(all, admin.LetterStore{
-			Sink: v.Name, Store: v.Letters, Dropping: dropping, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn(),
+			OrderKey: orderKey,
+			Sink:     v.Name, Store: v.Letters, Dropping: dropping, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn(),
 		})
 	}
 	return all

@@ -19,8 +19,12 @@ var routes = []route{
 	{"GET /metrics", "", "The [metrics](metrics.md), for Prometheus.", ""},
 	{"GET /api/v1/status", "", "The status, as JSON.", "status --json"},
 	{"GET /api/v1/history", "`since`, in Unix seconds", "The samples of the page's charts, as JSON arrays.", ""},
-	{"GET /api/v1/deadletters", "", "The oldest records of the DLQ, as JSON without payloads.", ""},
+	{
+		"GET /api/v1/deadletters", "on the socket: `sink`, `where`, and `after` with a record's `place`",
+		"The oldest 100 records of the DLQ, as JSON. Only the socket shows their events and reasons.", "",
+	},
 	{"GET /api/v1/deadletter/{id}", "", "The payload of one such record, or 404.", "deadletter show"},
+	{"GET /api/v1/deadletter/{id}/event", "`sink`", "That record with its fields and body, as JSON.", "deadletter show"},
 	{"POST /api/v1/deadletter/requeue", "a selection", "Sends those records again.", "deadletter requeue"},
 	{"POST /api/v1/deadletter/drop", "a selection", "Deletes those records.", "deadletter drop --yes"},
 	{"POST /api/v1/deadletter/preview-drop", "a selection", "Counts what a drop would delete.", "deadletter drop"},

@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weir-agent/weir/cmd/weir/internal/original"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/storage/segfile"
@@ -26,7 +27,7 @@ type Query struct {
 	segment string
 	index   uint64
 	digits  string // of the id
-	text    []byte // in the record, or in an id of its event
+	text    []byte // in the record, in its fields, or in an id of its event
 	eventID string // the whole id
 }
 
@@ -125,7 +126,8 @@ func (q Query) describes(r record.Record) bool {
 	// An id is often pasted with a space or a line end.
 	part := string(bytes.TrimSpace(q.text))
 	hasPart := func(id string) bool { return part != "" && strings.Contains(id, part) }
-	return bytes.Contains(content(r), q.text) || slices.ContainsFunc(opening.EventIDs(r), hasPart)
+	return bytes.Contains(content(r), q.text) || slices.ContainsFunc(opening.EventIDs(r), hasPart) ||
+		part != "" && original.FieldsContain(r, []byte(part))
 }
 
 // content returns what a sender would recognize: the payload, or the uncompressed body of a request.

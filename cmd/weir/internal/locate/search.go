@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
+	"github.com/weir-agent/weir/cmd/weir/internal/original"
 	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/engine/datadir"
 	"github.com/weir-agent/weir/internal/format/field"
@@ -51,6 +52,8 @@ type Record struct {
 	Stored time.Time `json:"stored,omitzero"`
 	// EventID is the id that a webhook's provider has given it.
 	EventID string `json:"event_id,omitempty"`
+	// Fields has its columns or headers.
+	Fields map[string]string `json:"fields,omitempty"`
 	// Sinks stays last, because scripts match the text from its states to the end.
 	Sinks []Fate `json:"sinks"`
 
@@ -159,6 +162,7 @@ func (s *search) match(stored *record.Record) *Record {
 		Start: string(text[:min(len(text), startBytes)]), Stored: stored.Appended,
 		place: at, source: stored.Source, letters: map[string]Fate{}, keys: s.keysOf(*stored, at.shard),
 	}
+	r.Fields = original.Fields(first)
 	if ids := opening.EventIDs(first); len(ids) > 0 {
 		r.EventID = ids[0]
 	}

@@ -35,11 +35,51 @@ const visible = text => text.replace(/(?![\n\t])[\p{Cc}\p{Bidi_Control}]/gu, c =
 const records = n => count(n) + (n === 1 ? " record" : " records");
 const sum = (st, f) => st.shards.reduce((a, s) => a + f(s), 0);
 
+// The page uses the daemon's clock and time zone, because the texts of the status do.
+const clock = { ahead: 0, offsetMinutes: -new Date().getTimezoneOffset(), lastAnswer: 0 };
+const now = () => Date.now() + clock.ahead;
+const secondsSince = text => Math.max(0, (now() - Date.parse(text)) / 1000);
+const inZone = (ms, options) => new Date(ms + clock.offsetMinutes * 60000).toLocaleString([], { timeZone: "UTC", hourCycle: "h23", ...options });
+const timeOfDay = ms => inZone(ms, { timeStyle: "medium" });
+const dateAndTime = ms => inZone(ms, { dateStyle: "medium", timeStyle: "short" });
+let zoneName = "your time zone";
+
+// setClock takes the daemon's time, in the format of RFC 3339.
+function setClock(text) {
+	const [zone, sign, h = 0, m = 0] = text.match(/Z$|([+-])(\d\d):(\d\d)$/);
+	clock.ahead = Date.parse(text) - Date.now();
+	clock.offsetMinutes = (sign === "-" ? -1 : 1) * (Number(h) * 60 + Number(m));
+	zoneName = "UTC" + (sign ? zone : "");
+}
+
+// request throws an error with the response's status, which is undefined if there was no response.
 async function request(path, options) {
 	const r = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(10000), ...options });
-	if (!r.ok) throw new Error(`${path.split("?")[0]}: ${r.status} ${await r.text()}`);
+	if (!r.ok) throw Object.assign(new Error(`${path.split("?")[0]}: ${r.status} ${await r.text()}`), { status: r.status });
+	if (r.headers.has("Weir-Time")) setClock(r.headers.get("Weir-Time"));
 	return (r.headers.get("content-type") || "").includes("json") ? r.json() : r.text();
 }
+
+// commandPattern matches a command in a sentence, with its flags and arguments.
+const commandPattern = new RegExp("(" + [
+	"\\bweir (?:(?:deadletter|drain|segment|quarantine|config|key|name) (?!or\\b|and\\b)[a-z-]+|(?:open|status|reload|acknowledge|where|replay|erase|health|push|run)\\b)" +
+	"(?: --(?:sink-name|since|until|config|data-dir|wait) [^\\s,;]*[^\\s,;.:]| --[a-z-]+| [0-9a-f]{12}\\b| [A-Z]{2,}\\b)*",
+	"\\bjournalctl -u [a-z-]+", "\\bsystemctl [a-z-]+(?: weir(?:\\.socket|\\.service)?)+", "\\bdmesg\\b", "\\bulimit -n\\b",
+].join("|") + ")");
+
+/**
+ * advise fills an element with a text whose commands stand out, and returns the element.
+ * @param {HTMLElement} e
+ * @param {string} text
+ */
+function advise(e, text) {
+	if (isOwner) text = text.replace("use weir deadletter list or weir open", "see the table below");
+	if (e.textContent !== text) e.replaceChildren(...text.split(commandPattern).map((part, i) => i % 2 ? make("code", {}, part) : part));
+	return e;
+}
+
+// isOwner is true on the page of weir open.
+let isOwner = false;
 
 // The charts.
 
@@ -88,10 +128,10 @@ function bands(u) {
 // shownPeriod returns the period of the charts. A history that is shorter than the chosen period would leave most of a
 // chart empty, so the period then begins with the history. It is never shorter than ten minutes.
 function shownPeriod() {
-	const now = Date.now() / 1000;
-	const chosenStart = now - hours * 3600;
-	const historyStart = past.at.length > 0 ? past.at[0] - step : now;
-	return { min: Math.max(chosenStart, Math.min(historyStart, now - 600)), max: now };
+	const end = now() / 1000;
+	const chosenStart = end - hours * 3600;
+	const historyStart = past.at.length > 0 ? past.at[0] - step : end;
+	return { min: Math.max(chosenStart, Math.min(historyStart, end - 600)), max: end };
 }
 
 function draw() {
@@ -106,9 +146,9 @@ function draw() {
 			c.plot = new uPlot({
 				width, height: box.clientHeight, padding: [8, 16, 0, 0], legend: { show: false }, cursor: { y: false, drag: { x: false, y: false } },
 				scales: { x: { time: true, range: () => [c.from, c.to] }, y: { range: (u, lo, hi) => [0, hi > 0 ? hi * 1.08 : 1] } },
-				axes: [{ ...axis, space: 70, size: 28, values: (u, at) => at.map(t => new Date(t * 1000).toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", hour12: false })) },
+				axes: [{ ...axis, space: 70, size: 28, values: (u, at) => at.map(t => inZone(t * 1000, { timeStyle: "short" })) },
 					{ ...axis, size: 66, space: 36, incrs: c.steps, values: (u, v) => v.map(n => n ? c.format(n) : "0") }],
-				series: [{ value: (u, t) => t ? new Date(t * 1000).toLocaleTimeString([], { hour12: false }) : "" },
+				series: [{ value: (u, t) => t ? timeOfDay(t * 1000) : "" },
 					...c.series.map(([, label, paint], i) => ({
 						label, stroke: color(paint), width: 1.8, fill: i || c.series.length > 1 ? undefined : color(paint) + "22", spanGaps: false,
 						gaps: gaps, points: { show: false }, value: (u, v) => v === null || v === undefined ? "–" : c.format(v),
@@ -135,7 +175,7 @@ function values(id, at) {
 		span.style.color = `var(${paint})`;
 		return span;
 	});
-	if (pointed) texts.push(make("span", { class: "sub" }, new Date(past.at[at] * 1000).toLocaleTimeString([], { hour12: false })));
+	if (pointed) texts.push(make("span", { class: "sub" }, timeOfDay(past.at[at] * 1000)));
 	$(id).previousElementSibling.lastElementChild.replaceChildren(...texts);
 }
 
@@ -164,7 +204,7 @@ function answers(st) {
 		if (li.dataset.shown === shown) continue;
 		li.dataset.shown = shown;
 		li.className = a.level;
-		li.replaceChildren(make("b", {}, a.text), a.more ? make("span", { class: "sub" }, a.more) : "");
+		li.replaceChildren(make("b", {}, a.text), a.more ? advise(make("span", { class: "sub" }), a.more) : "");
 	}
 	document.title = (st.level === "bad" ? "! " : "") + "weir";
 }
@@ -206,10 +246,10 @@ function balance(sink, named) {
 		progress.push(`New records are sent first, with a delay of ${delay.toFixed(1)} s.`);
 	} else if (sink.fresh) progress.push("New records are sent first, but none was delivered lately.");
 	if (sink.fresh?.skipped) progress.push("Some new records were left to the backlog.");
-	if (sink.last_accepted) progress.push(`Last delivery ${time(Math.round((Date.now() - Date.parse(sink.last_accepted)) / 1000))} ago.`);
+	if (sink.last_accepted) progress.push(`Last delivery ${time(Math.round(secondsSince(sink.last_accepted)))} ago.`);
 	const causes = Object.entries(b.given_up_by_cause).filter(([, n]) => n > 0)
 		.map(([cause, n]) => `${count(n)} ${cause.replace("_", " ")}`);
-	const notes = [`Since ${new Date(b.since).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })}.`];
+	const notes = [`Since ${dateAndTime(Date.parse(b.since))}.`];
 	if (causes.length > 0) notes.push(`Given up: ${causes.join(", ")}.`);
 	const r = sink.requests;
 	notes.push(`Requests: ${r.in_flight} in flight, limit ${r.limit}.`);
@@ -246,7 +286,7 @@ function fleet(st) {
 	const edges = (st.hubs || []).flatMap(hub => hub.edges);
 	const contact = e => {
 		if (e.connected) return "connected";
-		return e.last_contact ? time(Math.max(0, (Date.now() - Date.parse(e.last_contact)) / 1000)) + " ago" : "none";
+		return e.last_contact ? time(secondsSince(e.last_contact)) + " ago" : "none";
 	};
 	const row = e => make("tr", {},
 		make("th", { scope: "row" }, visible(e.name)),
@@ -263,7 +303,7 @@ function fleet(st) {
 
 // The state of a sink's only receiver is that of the sink, so it gets no row.
 function receivers(st) {
-	const ago = r => time(Math.max(0, (Date.now() - Date.parse(r.last_error_at)) / 1000));
+	const ago = r => time(secondsSince(r.last_error_at));
 	const role = r => {
 		if (r.displaced) return `, home. This edge is displaced: ${r.displaced}.`;
 		if (r.home) return ", home";
@@ -335,7 +375,7 @@ function details(st) {
 			["Type", k.type], ["Target", k.target || "–"], k.identity ? ["Identity", k.identity] : null,
 			["State", [...new Set(d.map(x => x.state.replace("_", " ")))].join(", ")],
 			st.sinks.length > 1 ? ["Waiting", `${records(k.backlog_records)}, ${size(k.backlog_bytes)}`] : null,
-			worst.last_error ? ["Last error", `${worst.last_error} (${time((Date.now() - Date.parse(worst.last_error_time)) / 1000)} ago)`] : null,
+			worst.last_error ? ["Last error", `${worst.last_error} (${time(secondsSince(worst.last_error_time))} ago)`] : null,
 			["Delivery latency", total("delivered_records") ? `p50 ≤ ${time(worst.delivery_p50_seconds)}, p99 ≤ ${time(worst.delivery_p99_seconds)}` : "–"],
 			["Retried", records(total("retried_records"))],
 		];
@@ -346,7 +386,7 @@ function details(st) {
 		st.dead_letters.file_bytes ? ["Dead-letter files", size(st.dead_letters.file_bytes) + (spilled ? `, with ${records(spilled)} of busy order keys` : "")] : null,
 		["File system", st.disk_bytes ? `${size(st.free_bytes)} free of ${size(st.disk_bytes)}` : "unknown"],
 		st.file_system?.caveat ? ["Durability", `On ${st.file_system.type}, ${st.file_system.caveat}.`] : null,
-		st.retention?.since ? ["Replay", `back to ${new Date(st.retention.since).toLocaleString()}; ${size(st.retention.bytes)} retained`] : null,
+		st.retention?.since ? ["Replay", `back to ${dateAndTime(Date.parse(st.retention.since))}; ${size(st.retention.bytes)} retained`] : null,
 		["Dead-letter queue", `${count(st.dead_letters.final)} dead, ${count(st.dead_letters.records - st.dead_letters.final)} parked; ${size(st.dead_letters.bytes)} of ${size(st.dead_letters.max_bytes)}`],
 		["Quarantine", `${count(st.quarantine.reports)} ${st.quarantine.reports === 1 ? "report" : "reports"}, ${size(st.quarantine.kept_bytes)}`],
 		["Connections", count(st.producers.connections)],
@@ -355,7 +395,7 @@ function details(st) {
 	pairs("sources", st.sources.flatMap(s => [
 		[s.name, s.listen + (["socket", "tls", "outbox"].includes(s.type) ? "" : `; requests: ${count(s.stored_requests - s.deduplicated_requests)} stored, ${count(s.deduplicated_requests)} deduplicated, ${count(s.refused_requests)} refused, ${count(s.failed_requests + s.busy_requests)} asked to retry`)],
 		s.refused_signatures ? ["Refused signatures", `${count(s.refused_signatures.missing)} missing, ${count(s.refused_signatures.mismatch)} mismatched, ${count(s.refused_signatures.expired)} expired`] : null,
-		s.last_refusal ? ["Last refusal", `${s.last_refusal.reason} (${time((Date.now() - Date.parse(s.last_refusal.time)) / 1000)} ago)`] : null,
+		s.last_refusal ? ["Last refusal", `${s.last_refusal.reason} (${time(secondsSince(s.last_refusal.time))} ago)`] : null,
 	]).concat((st.file_source?.sources ?? []).map((f, _, all) =>
 		[all.length > 1 ? `Files of ${f.name}` : "Tailed files", `${count(f.files)}, ${size(f.unread_bytes)} not read yet; ${count(f.losses)} with losses, of at least ${size(f.lost_bytes)}`])));
 	const cell = (tag, text, props) => make(tag, props || {}, text);
@@ -375,54 +415,19 @@ function details(st) {
 	]).filter(Boolean));
 }
 
-// short returns an id prefix that the weir commands accept.
-const short = id => id.replace("sha256:", "").slice(0, 12);
-
-let letters = null, letterCount = "";
-
-async function deadLetters(st) {
-	const now = st.dead_letters.records + "/" + st.dead_letters.final;
-	$("letters").hidden = st.dead_letters.records === 0;
-	if (now === letterCount) return;
-	letters = await request("api/v1/deadletters");
-	letterCount = letters.records + "/" + letters.letters.filter(l => l.state === "final").length === now ? now : "";
-	const all = letters.letters;
-	put("dead-more", (st.dead_letters.final ? `${count(st.dead_letters.final)} dead: kept, but not retried. ` : "") +
-		(letters.records > st.dead_letters.final ? `${count(letters.records - st.dead_letters.final)} parked: retried automatically.` : "") + (all.length < letters.records ? ` The oldest ${all.length} are shown.` : "") +
-		(st.owner ? "" : " Run weir open to inspect and requeue them."));
-	const act = (verb, l) => async () => {
-		const question = l.state === "final" ? "Delete this dead letter permanently?" : "weir is still retrying this parked record. Delete it permanently?";
-		if (verb === "drop" && !confirm(question)) return;
-		const done = await request("api/v1/deadletter/" + verb, { method: "POST", body: JSON.stringify({ sink: l.sink, ids: [l.id] }) });
-		if (done.error) alert(done.error);
-		letterCount = "";
-		await refresh();
-	};
-	const show = l => async () => {
-		put("letter-head", "Record " + short(l.id));
-		put("letter-text", visible(`${l.reason}\n\n${await request("api/v1/deadletter/" + encodeURIComponent(l.id))}`));
-		$("letter").showModal();
-	};
-	const copy = l => async e => {
-		await navigator.clipboard.writeText(l.id);
-		e.target.textContent = "copied";
-		setTimeout(() => { e.target.textContent = short(l.id); }, 1000);
-	};
-	$("dead").replaceChildren(make("tr", {}, ...(st.owner ? ["Reason", "State", "Failed at", "Id"] : ["State", "Failed at", "Id"]).map(t => make("th", { scope: "col" }, t)), ...["Status", "Attempts", "Size"].map(t => make("th", { scope: "col", class: "n" }, t)), st.owner ? make("th", { scope: "col" }, make("span", { class: "hide" }, "Actions")) : null),
-		...all.map(l => make("tr", {},
-			st.owner ? make("td", { class: "wide" }, (st.sinks.length > 1 ? l.sink + ": " : "") + l.reason) : null,
-			make("td", {}, l.state === "final" ? "dead" : "parked"),
-			make("td", {}, new Date(l.died).toLocaleString([], { dateStyle: "medium", timeStyle: "short", hour12: false })),
-			make("td", {}, make("button", { type: "button", title: "copy " + l.id, click: copy(l) }, short(l.id))),
-			...[l.status || "–", l.attempts, size(l.bytes)].map(t => make("td", { class: "n" }, String(t))),
-			st.owner ? make("td", { class: "acts" }, make("button", { type: "button", click: show(l) }, "Show"), make("button", { type: "button", click: act("requeue", l) }, "Requeue"), make("button", { type: "button", click: act("drop", l) }, "Drop")) : null)));
-	labelCells("dead");
-}
-
 async function refresh() {
 	const st = await request("api/v1/status");
+	clock.lastAnswer = now();
+	isOwner = Boolean(st.owner);
+	steadily(() => show(st));
+	followLetters(st);
+	document.body.dataset.refreshes = String(Number(document.body.dataset.refreshes || 0) + 1);
+}
+
+function show(st) {
+	setStale(false);
 	answers(st);
-	put("about", `${st.version}, up ${time((Date.now() - Date.parse(st.started)) / 1000)}, ${st.data_dir}`);
+	put("about", `${st.version}, up ${time(secondsSince(st.started))}, ${st.data_dir}. Times are in ${zoneName}.`);
 	const hints = st.sinks.flatMap(s => (s.hints || []).map(remedy =>
 		({ level: "hint", fact: st.sinks.length > 1 ? `Hint for sink ${s.name}:` : "Hint:", remedy })));
 	const general = (st.hints || []).map(remedy => ({ level: "hint", fact: "Hint:", remedy }));
@@ -431,7 +436,7 @@ async function refresh() {
 	const shown = JSON.stringify(notes);
 	if ($("notes").dataset.shown !== shown) {
 		$("notes").dataset.shown = shown;
-		$("notes").replaceChildren(...notes.map(c => make("li", { class: c.level }, make("b", {}, c.fact), " " + c.remedy)));
+		$("notes").replaceChildren(...notes.map(c => make("li", { class: c.level }, make("b", {}, c.fact), " ", advise(make("span", {}), c.remedy))));
 	}
 	$("balance").replaceChildren(...st.sinks.map(k => balance(k, st.sinks.length > 1)));
 	if (st.file_source?.waiting_bytes) $("balance").append(make("p", {}, `${size(st.file_source.waiting_bytes)} of lines are waiting in tailed files.`));
@@ -440,24 +445,57 @@ async function refresh() {
 	put("pause", st.paused ? "Resume delivery" : "Pause delivery");
 	$("pause").dataset.verb = st.paused ? "resume" : "pause";
 	details(st);
-	await deadLetters(st);
-	document.body.dataset.refreshes = String(Number(document.body.dataset.refreshes || 0) + 1);
+}
+
+function setStale(isStale) {
+	document.body.classList.toggle("stale", isStale);
+	$("pause").disabled = isStale;
+	$("acknowledge").disabled = isStale;
+}
+
+/**
+ * explainSilence says who has failed to answer. On the page of weir open, that may be the command, and not the daemon.
+ * @param {Error & {status?: number}} err
+ * @returns {[string, string]} a headline and a remedy
+ */
+function explainSilence(err) {
+	const isRefused = err.status === undefined && err.name === "TypeError";
+	if (isOwner && isRefused) return ["This page has lost its connection.", "The daemon may be well. Run weir open again."];
+	if (isOwner && err.status === 403) return ["This page's access has ended.", "Run weir open again."];
+	return ["weir is not responding.", `Is the daemon running? Check: journalctl -u weir (${err.message.trim()})`];
+}
+
+function showSilence(err) {
+	const [headline, remedy] = explainSilence(err);
+	const age = clock.lastAnswer ? `The data below is from ${timeOfDay(clock.lastAnswer)}. ` : "";
+	setStale(true);
+	document.title = "! weir";
+	if ($("accepted").dataset.shown === headline + remedy) return;
+	$("accepted").dataset.shown = headline + remedy;
+	$("accepted").className = "bad";
+	$("accepted").replaceChildren(make("b", {}, headline), advise(make("span", { class: "sub" }), age + remedy));
+}
+
+// command sends a request for a button of the header, and shows its failure.
+async function command(path) {
+	try {
+		await request(path, { method: "POST" });
+		put("failure", "");
+		await refresh();
+	} catch (err) {
+		put("failure", `That has failed: ${err.message}`);
+	}
 }
 
 async function run() {
 	for (let n = 0; ; n++) {
 		try {
 			await refresh();
-			document.body.classList.remove("stale");
 			if (n % 5 === 0) await history();
 			else draw();
 		} catch (err) {
 			n = -1; // reload the history as soon as weir is back
-			document.body.classList.add("stale");
-			$("accepted").className = "bad";
-			$("accepted").dataset.shown = "";
-			$("accepted").replaceChildren(make("b", {}, "weir is not responding."), make("span", { class: "sub" }, `The data below is out of date. Is the daemon running? Check: journalctl -u weir (${err.message})`));
-			document.title = "! weir";
+			showSilence(err);
 		}
 		await new Promise(done => setTimeout(done, 2000));
 	}
@@ -470,17 +508,12 @@ for (const b of document.querySelectorAll("#range button")) {
 		draw();
 	});
 }
-$("pause").addEventListener("click", async () => {
-	await request("api/v1/drain/" + $("pause").dataset.verb, { method: "POST" });
-	await refresh();
-});
-$("acknowledge").addEventListener("click", async () => {
-	await request("api/v1/acknowledge", { method: "POST" });
-	await refresh();
-});
+$("pause").addEventListener("click", () => command("api/v1/drain/" + $("pause").dataset.verb));
+$("acknowledge").addEventListener("click", () => command("api/v1/acknowledge"));
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => {
 	for (const c of Object.values(charts)) c.width = 0;
 	draw();
 });
 addEventListener("resize", draw);
+startLetters();
 run();

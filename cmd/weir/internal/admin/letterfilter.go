@@ -1,0 +1,132 @@
+package admin
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weir-agent/weir/cmd/weir/internal/original"
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/format/field"
+)
+
+// LetterFilter selects the letters that meet all of its conditions. The zero value selects all.
+type LetterFilter struct {
+	Status *int   `json:"status,omitempty"` // of the endpoint's answer; 0 if there was none
+	Key    string `json:"key,omitempty"`    // the whole order key
+	// KeyField, if set, takes the place of the order key. It names a field of the body or a header, or is a template.
+	KeyField string `json:"key_field,omitempty"`
+	// Since and Until, which is exclusive, apply to the time of the last failure.
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until,omitzero"`
+	// Reason is a text in the reason or in its general form, in any case. Group is the whole general form.
+	Reason string  `json:"reason,omitempty"`
+	Group  *string `json:"group,omitempty"`
+	// Contains is a text in the order key, the fields or the body.
+	Contains string `json:"contains,omitempty"`
+}
+
+// UnmarshalJSON refuses an unknown condition, because a drop without it would take too much.
+func (f *LetterFilter) UnmarshalJSON(text []byte) error {
+	type plain LetterFilter
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	return d.Decode((*plain)(f))
+}
+
+// IsZero reports whether f has no condition.
+func (f LetterFilter) IsZero() bool { return f == LetterFilter{KeyField: f.KeyField} }
+
+// Check returns an error if f could only select nothing from these stores, whatever they hold.
+func (f LetterFilter) Check(stores []LetterStore) error {
+	if f.KeyField != "" {
+		_, err := parseKeyField(f.KeyField)
+		return err
+	}
+	hasKey := func(s LetterStore) bool { return s.orderKey().HasFields() }
+	if f.Key != "" && !slices.ContainsFunc(stores, hasKey) {
+		return errors.New("no selected sink has an order key: search the fields and the body with --contains instead")
+	}
+	return nil
+}
+
+func (s LetterStore) orderKey() field.Template {
+	if s.OrderKey == nil {
+		return field.Template{}
+	}
+	return s.OrderKey()
+}
+
+// parseKeyField returns the templates that LetterFilter.KeyField may mean, the most likely first.
+func parseKeyField(text string) ([]field.Template, error) {
+	if strings.ContainsAny(text, "{}") {
+		template, err := field.Parse(text)
+		return []field.Template{template}, err
+	}
+	name := strings.TrimPrefix(text, ".")
+	inBody, err := field.Parse("{." + name + "}")
+	templates := []field.Template{inBody}
+	if header, err := field.Parse("{header." + name + "}"); err == nil {
+		templates = append(templates, header)
+	}
+	return templates, err
+}
+
+// keys returns a function that gives the value which f.Key is compared with. f must have passed Check.
+func (s LetterStore) keys(f LetterFilter, events *original.Reader) func(*deadletter.Letter) string {
+	templates := []field.Template{s.orderKey()}
+	if f.KeyField != "" {
+		templates, _ = parseKeyField(f.KeyField)
+	}
+	return func(l *deadletter.Letter) string {
+		for _, template := range templates {
+			if key := events.Key(l.Record, l.Shard, template); key != "" {
+				return key
+			}
+		}
+		return ""
+	}
+}
+
+// Event returns what the sender of a letter of s has sent.
+func (s LetterStore) Event(events *original.Reader, l *deadletter.Letter) original.Event {
+	return events.Event(l.Record, l.Shard, s.orderKey())
+}
+
+// Select is like Failures for the letters that f selects.
+func (s LetterStore) Select(f LetterFilter, events *original.Reader) iter.Seq2[deadletter.Letter, error] {
+	return func(yield func(deadletter.Letter, error) bool) {
+		orderKey := s.orderKey()
+		keyOf := s.keys(f, events)
+		matchesEvent := func(l *deadletter.Letter) bool {
+			if f.Key != "" && keyOf(l) != f.Key {
+				return false
+			}
+			return f.Contains == "" || events.Event(l.Record, l.Shard, orderKey).Contains(f.Contains)
+		}
+		for letter, err := range s.Failures() {
+			isWanted := err != nil || f.matchesFailure(&letter) && matchesEvent(&letter)
+			if isWanted && !yield(letter, err) {
+				return
+			}
+		}
+	}
+}
+
+func (f LetterFilter) matchesFailure(l *deadletter.Letter) bool {
+	hasReason := func(reason string) bool { return strings.Contains(strings.ToLower(reason), strings.ToLower(f.Reason)) }
+	switch {
+	case f.Status != nil && l.Status != *f.Status:
+	case l.Died.Before(f.Since):
+	case !f.Until.IsZero() && !l.Died.Before(f.Until):
+	case f.Reason != "" && !hasReason(l.Reason) && !hasReason(generalReason(l.Reason)):
+	case f.Group != nil && generalReason(l.Reason) != *f.Group:
+	default:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,154 @@
+package admin
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/internal/test/vfstest"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// letterAPI is the API of a daemon whose sink api has letters, with the order keys c0 and c1 in turn.
+type letterAPI struct {
+	*testing.T
+	store       *deadletter.Store
+	owner, port http.Handler
+	letters     []deadletter.Letter
+	balance     Balance
+}
+
+func newLetterAPI(t *testing.T, n int) *letterAPI {
+	store, err := deadletter.Open(vfstest.NewDisk(), deadletter.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { store.Close() })
+	a := &letterAPI{T: t, store: store}
+	for i := range n {
+		r := record.Record{Payload: fmt.Appendf(nil, `{"customer":"c%d"}`, i%2), Appended: time.Now()}
+		r.Index = uint64(i + 1)
+		r.ID = record.ComputeID("segment", r.Index, r.Payload)
+		a.letters = append(a.letters, deadletter.Letter{Record: r, Attempts: 1, Status: 400, Reason: "secret", Died: time.Now()})
+	}
+	if err := store.Add(t.Context(), a.letters...); err != nil {
+		t.Fatal(err)
+	}
+	key, _ := field.Parse("{.customer}")
+	o := Options{
+		Letters: []LetterStore{{Sink: "api", Store: store, OrderKey: func() field.Template { return key }}},
+		Status:  func(bool) Status { return Status{Sinks: []SinkState{{Name: "api", Balance: a.balance}}} },
+		Metrics: http.NotFoundHandler(),
+	}
+	a.owner, a.port = o.Handler(true), o.Handler(false)
+	return a
+}
+
+func (a *letterAPI) failAgain(letters ...deadletter.Letter) {
+	if err := a.store.Refused(a.Context(), letters...); err != nil {
+		a.Fatal(err)
+	}
+}
+
+func call(h http.Handler, method, path, body string) *httptest.ResponseRecorder {
+	got := httptest.NewRecorder()
+	h.ServeHTTP(got, httptest.NewRequest(method, path, strings.NewReader(body)))
+	return got
+}
+
+func (a *letterAPI) list(h http.Handler, query string) (list Letters) {
+	if err := json.Unmarshal(call(h, http.MethodGet, "/api/v1/deadletters?"+query, "").Body.Bytes(), &list); err != nil {
+		a.Fatal(err)
+	}
+	return list
+}
+
+func TestTheListFollowsAChangeThatKeepsTheCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newLetterAPI(t, 1)
+		a.list(a.owner, "")
+		a.list(a.port, "")
+		a.letters[0].Status = 422
+		a.failAgain(a.letters[0])
+		time.Sleep(publicInterval)
+		for _, h := range []http.Handler{a.owner, a.port} {
+			if got := a.list(h, "").Letters[0].Status; got != 422 {
+				t.Errorf("the status is %d", got)
+			}
+		}
+	})
+}
+
+func TestPagesReachEveryLetterOnceAlthoughRetriesMoveThem(t *testing.T) {
+	a := newLetterAPI(t, 250)
+	var seen []string
+	for list := a.list(a.owner, ""); len(list.Letters) > 0; {
+		for _, l := range list.Letters {
+			seen = append(seen, l.ID)
+		}
+		a.failAgain(a.letters[0], a.letters[150])
+		list = a.list(a.owner, "after="+url.QueryEscape(list.Letters[len(list.Letters)-1].Place))
+	}
+	if len(seen) != len(a.letters) {
+		t.Fatalf("got %d letters", len(seen))
+	}
+	for i, l := range a.letters {
+		if seen[i] != l.ID.String() {
+			t.Fatalf("letter %d is out of place", i)
+		}
+	}
+}
+
+func TestThePortShowsNoEventAndSearchesNone(t *testing.T) {
+	a := newLetterAPI(t, 4)
+	query := "where=" + url.QueryEscape(`{"key":"c1"}`)
+	if got := a.list(a.owner, query); got.Selected != 2 || got.Letters[0].Body != `{"customer":"c1"}` || got.KeyCount != 1 {
+		t.Errorf("the owner gets %+v", got)
+	}
+	text := call(a.port, http.MethodGet, "/api/v1/deadletters?"+query, "").Body.String()
+	if strings.Contains(text, "customer") || strings.Contains(text, "key") || strings.Contains(text, "secret") ||
+		len(a.list(a.port, query).Letters) != 4 {
+		t.Errorf("the port gets %s", text)
+	}
+	if got := call(a.port, http.MethodGet, "/api/v1/deadletter/"+a.letters[0].ID.String()+"/event", ""); got.Code != http.StatusNotFound {
+		t.Errorf("the port gets %s", got.Body)
+	}
+}
+
+func TestADropWithAnUnknownConditionDeletesNothing(t *testing.T) {
+	a := newLetterAPI(t, 2)
+	got := call(a.owner, http.MethodPost, "/api/v1/deadletter/drop", `{"all":true,"where":{"staus":422}}`)
+	if got.Code != http.StatusBadRequest || a.store.Stats().Letters != 2 {
+		t.Errorf("got %d: %s", got.Code, got.Body)
+	}
+}
+
+func TestARequeueCountsAsDeliveredOnlyWhatWasNotGivenUp(t *testing.T) {
+	a := newLetterAPI(t, 4)
+	call(a.owner, http.MethodPost, "/api/v1/deadletter/requeue", `{"all":true}`)
+	want := func(r Requeue) {
+		t.Helper()
+		got := a.list(a.owner, "").Requeues[0]
+		r.At, r.Sink, r.Records = got.At, "api", 4
+		if got != r {
+			t.Errorf("got %+v, want %+v", got, r)
+		}
+	}
+	want(Requeue{Pending: 4})
+	if err := a.store.Delivered(t.Context(), a.letters[0].ID); err != nil {
+		t.Fatal(err)
+	}
+	a.failAgain(a.letters[1])
+	want(Requeue{Pending: 2, Delivered: 1, Dead: 1})
+	a.balance.GivenUp++
+	call(a.owner, http.MethodPost, "/api/v1/deadletter/drop", fmt.Sprintf(`{"ids":[%q]}`, a.letters[2].ID))
+	want(Requeue{Pending: 1, Delivered: 1, Dead: 1, Gone: 1})
+}
