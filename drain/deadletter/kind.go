@@ -90,14 +90,6 @@ func (all amounts) of(kinds ...Kind) (sum Amount) {
 // Of returns the sum for the given kinds.
 func (st Stats) Of(kinds ...Kind) Amount { return st.byKind.of(kinds...) }
 
-// KindOf returns the kind of a letter, and whether it is in the store. It does no I/O.
-func (s *Store) KindOf(letter Ref) (kind Kind, exists bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e, exists := s.index[letter.key]
-	return e.kind, exists
-}
-
 // InShard is like Stats.Of for the letters of one shard. It does no I/O.
 func (s *Store) InShard(shard int, kinds ...Kind) Amount {
 	s.mu.Lock()

@@ -11,7 +11,8 @@ import (
 )
 
 // documents lists each JSON document that users see, and where its struct is declared: as a type, or
-// inside a function. A snapshot knows only the document's name, so the declaration may move.
+// inside a function. A snapshot knows only the document's name, so the declaration may move. A document that is
+// merged from several structs lists them all.
 var documents = map[string]string{
 	"weir status":              "cmd/weir/internal/admin.Status",
 	"weir where":               "cmd/weir/internal/locate.Record",
@@ -21,7 +22,7 @@ var documents = map[string]string{
 	"weir /api/v1/deadletters": "cmd/weir/internal/admin.Letters",
 	"weir requeue request":     "cmd/weir/internal/admin.LetterChange",
 	"weir requeue response":    "cmd/weir/internal/admin.LetterResult",
-	"weir deadletter":          "drain/deadletter.exported",
+	"weir deadletter":          "drain/deadletter.exported cmd/weir/internal/cli.letters.letterJSON",
 	"weir push --tracked":      "cmd/weir/internal/cli.trackedPush.print",
 	"weir quarantine":          "internal/storage/quarantine.Report",
 	"weir quarantine salvage":  "cmd/weir/internal/cli.newQuarantineSalvage",
@@ -53,18 +54,20 @@ func declaredJSON(t *testing.T) Facts {
 	b, facts := compile(t, "cluster"), Facts{}
 	for _, p := range b.ours {
 		var structs map[string]types.Type
-		for document, place := range documents {
-			name, ok := strings.CutPrefix(module+place, p.ImportPath+".")
-			if !ok {
-				continue
+		for document, places := range documents {
+			for place := range strings.FieldsSeq(places) {
+				name, ok := strings.CutPrefix(module+place, p.ImportPath+".")
+				if !ok {
+					continue
+				}
+				if structs == nil {
+					structs = b.structs(t, p)
+				}
+				if structs[name] == nil {
+					t.Fatalf("%s has no struct: write into the table documents where %q is declared", place, document)
+				}
+				facts.jsonType(document+" ", structs[name], false)
 			}
-			if structs == nil {
-				structs = b.structs(t, p)
-			}
-			if structs[name] == nil {
-				t.Fatalf("%s has no struct: write into the table documents where %q is declared", place, document)
-			}
-			facts.jsonType(document+" ", structs[name], false)
 		}
 	}
 	return facts

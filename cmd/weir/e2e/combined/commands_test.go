@@ -120,7 +120,11 @@ func (h *history) drop(d *destination, variant int) {
 		h.try(fmt.Sprintf("drain set-aside --sink-name %s %s", d.name, r.id)) // it may no longer be in the way
 	}
 	var ids []string
-	for line := range strings.Lines(h.weir("deadletter list --json --sink-name " + d.name)) {
+	status, listed := h.try("deadletter list --json --sink-name " + d.name)
+	if status != 0 && !strings.Contains(listed, "is a standby") { // as it is after a crash, until its old lease ends
+		h.fail("exit", "weir deadletter list failed:\n%s", listed)
+	}
+	for line := range strings.Lines(listed) {
 		var letter struct {
 			ID, Payload string
 			Origin      struct{ ID string }

@@ -27,7 +27,7 @@ type Requeue struct {
 const (
 	keptRequeues = 5
 	// maxFollowedLetters bounds the memory of one requeue at 4 MiB. A larger one is not followed.
-	maxFollowedLetters = 1 << 18
+	maxFollowedLetters = 1 << 17
 	requeueKeptFor     = 24 * time.Hour
 )
 
@@ -43,8 +43,8 @@ type requeueLog struct {
 type followedRequeue struct {
 	Requeue
 	store       *deadletter.Store
-	letters     []deadletter.Ref // those that were in the store at the last look; nil once none waits
-	undelivered uint64           // at the last look
+	letters     []record.ID // those that were in the store at the last look; nil once none waits
+	undelivered uint64      // at the last look
 }
 
 // add begins to follow letters that have been requeued. undelivered is the number from before that.
@@ -59,11 +59,7 @@ func (r *requeueLog) add(s LetterStore, chunks [][]record.ID, undelivered uint64
 	f := &followedRequeue{
 		Requeue: Requeue{At: time.Now(), Sink: s.Sink, Records: n}, store: s.Store, undelivered: undelivered,
 	}
-	for _, ids := range chunks {
-		for _, id := range ids {
-			f.letters = append(f.letters, deadletter.RefOf(id))
-		}
-	}
+	f.letters = slices.Concat(chunks...)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.all = append(r.all[max(0, len(r.all)+1-keptRequeues):], f)
@@ -88,7 +84,7 @@ func (f *followedRequeue) look(undelivered func(sink string) uint64) {
 	f.Parked = 0
 	f.Dead = 0
 	before := len(f.letters)
-	f.letters = slices.DeleteFunc(f.letters, func(letter deadletter.Ref) bool {
+	f.letters = slices.DeleteFunc(f.letters, func(letter record.ID) bool {
 		kind, exists := f.store.KindOf(letter)
 		switch {
 		case !exists:

@@ -4,6 +4,8 @@
 // A row belongs to one letter or reason for as long as it is shown, and only its texts change. While the pointer is over
 // a table, no row of it moves or leaves, so a click reaches the row that it was meant for.
 
+/* global $, advise, count, dateAndTime, labelCells, make, put, records, request, size, timeOfDay, visible */
+
 // short returns an id prefix that the weir commands accept.
 const short = id => id.replace("sha256:", "").slice(0, 12);
 
@@ -370,3 +372,6 @@ function startLetters() {
 	for (const name of ["pointermove", "pointerdown"]) addEventListener(name, event => { lastPointer = event.pointerType; });
 	$("letters").addEventListener("pointerleave", () => { $("letters").style.marginTop = ""; });
 }
+
+// page.js calls these.
+Object.assign(globalThis, { followLetters, startLetters, steadily });
