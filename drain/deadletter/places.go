@@ -12,6 +12,7 @@ type Place struct {
 	Index   uint32
 	Shard   int32
 	Source  uint8
+	Kind    Kind
 }
 
 // segmentNumber returns the number in a segment's address, or 0. It runs for each letter that is stored or loaded, so
@@ -26,7 +27,8 @@ func segmentNumber(address string) uint64 {
 	return number
 }
 
-// Changes returns a number that rises whenever a letter enters or leaves the store. It does no I/O.
+// Changes returns a number that rises whenever a letter enters or leaves the store, or changes its kind. It does no
+// I/O.
 func (s *Store) Changes() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,7 +42,7 @@ func (s *Store) Places() []Place {
 	all := make([]Place, 0, len(s.index))
 	for k, e := range s.index {
 		all = append(all, Place{
-			Ref: Ref{k}, Segment: e.segment, Index: e.index, Shard: e.shard, Source: uint8(e.source),
+			Ref: Ref{k}, Segment: e.segment, Index: e.index, Shard: e.shard, Source: uint8(e.source), Kind: e.kind,
 		})
 	}
 	return all

@@ -19,6 +19,8 @@ const readAheadBytes = 256 << 10
 type Part struct {
 	// Records has those that the sink takes, as the log stores them.
 	Records []record.Record
+	// Letters has those of Records that are dead or parked, and may have further ones.
+	Letters map[record.ID]*deadletter.Letter
 	// Seen has the positions that were read, including those of other sources' records. No waiting record lies between
 	// them.
 	Seen tally.Ranges
@@ -41,7 +43,8 @@ func (w *Waiting) Read(shard int, r wab.Range, maxRecords, maxBytes int) (Part, 
 		r.To = nextSegment
 	}
 	letters := letterCursor{store: w.letters, unread: w.shards[shard].lettersIn(r), maxBytes: maxBytes}
-	part := Part{Next: r.To}
+	letters.failures = map[record.ID]*deadletter.Letter{}
+	part := Part{Next: r.To, Letters: letters.failures}
 	var found []record.Record
 	bytes := 0
 	for at := range positionsIn(rest, r) {
@@ -109,8 +112,9 @@ type letterCursor struct {
 	store    *deadletter.Store
 	maxBytes int
 	unread   []deadletter.Place
-	page     []*deadletter.Letter // of the first places in unread
-	err      error                // the first
+	page     []*deadletter.Letter             // of the first places in unread
+	err      error                            // the first
+	failures map[record.ID]*deadletter.Letter // the dead and parked letters that it has appended
 }
 
 // appendAt appends the letters at a position to found, and reports whether it has read them all.
@@ -122,6 +126,9 @@ func (c *letterCursor) appendAt(found []record.Record, at wab.Position) (_ []rec
 		}
 		if letter := c.page[0]; letter != nil {
 			found = append(found, letter.Record)
+			if isFailure(letter.Kind()) {
+				c.failures[letter.ID] = letter
+			}
 		} else {
 			hasAll = false
 		}

@@ -34,8 +34,9 @@ type Waiting struct {
 
 // waitingShard is what Waiting keeps of one shard between the calls.
 type waitingShard struct {
-	letters   []deadletter.Place // sorted by position
-	ofLetters tally.Ranges       // their positions
+	letters      []deadletter.Place // sorted by position
+	ofLetters    tally.Ranges       // their positions
+	dead, parked tally.Ranges       // see View
 	// ahead has the positions of present and former letters that the log has not reached. They are from another data
 	// directory.
 	ahead tally.Ranges
@@ -50,6 +51,8 @@ type View struct {
 	Waiting tally.Ranges
 	// InLog has the positions in the log that the sink has not finished. Some may hold records that it does not take.
 	InLog tally.Ranges
+	// Dead has the positions of the dead letters, and Parked those of the letters that have failed and are tried again.
+	Dead, Parked tally.Ranges
 	// Finished has the positions that the sink has passed or whose letter is gone, and where no record waits. Unless it
 	// is also in Lost, such a record was accepted, or was given up on purpose.
 	Finished tally.Ranges
@@ -109,6 +112,8 @@ func (w *Waiting) Look() []View {
 		v := &w.views[i]
 		ofLetters := w.shards[i].ofLetters
 		v.Waiting = tally.Union(v.InLog, ofLetters)
+		v.Dead = w.shards[i].dead
+		v.Parked = w.shards[i].parked
 		v.Finished = v.Finished.Without(ofLetters)
 		v.Lost = v.Lost.Without(ofLetters)
 		w.shards[i].log.closeIfPassed(v.InLog)
@@ -180,13 +185,23 @@ func (w *Waiting) placeLetters() {
 		if len(s.letters) == 0 {
 			s.letters = nil // The memory of a spill that has ended is freed.
 		}
-		s.ofLetters = rangesOf(s.letters)
+		s.ofLetters = rangesOf(s.letters, func(deadletter.Kind) bool { return true })
+		s.dead = rangesOf(s.letters, func(kind deadletter.Kind) bool { return kind == deadletter.Dead })
+		s.parked = rangesOf(s.letters, func(kind deadletter.Kind) bool { return isFailure(kind) && kind != deadletter.Dead })
 	}
 }
 
-// rangesOf returns the positions of some sorted places.
-func rangesOf(places []deadletter.Place) (set tally.Ranges) {
+// isFailure is false for the letters that only wait for other records.
+func isFailure(kind deadletter.Kind) bool {
+	return kind != deadletter.Blocked && kind != deadletter.Spilled
+}
+
+// rangesOf returns the positions of those sorted places whose kind is wanted.
+func rangesOf(places []deadletter.Place, isWanted func(deadletter.Kind) bool) (set tally.Ranges) {
 	for _, p := range places {
+		if !isWanted(p.Kind) {
+			continue
+		}
 		one := tally.Run(positionOf(p), 1)
 		if last := len(set) - 1; last >= 0 && !set[last].To.Before(one.From) {
 			set[last].To = one.To
