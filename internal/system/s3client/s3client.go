@@ -74,7 +74,7 @@ func New(ctx context.Context, o Options) (Client, error) {
 	}
 	cfg.Region = cmp.Or(cfg.Region, fallbackRegion)
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: o.Dial, TLSClientConfig: o.TLS,
+		Proxy: http.ProxyFromEnvironment, DialContext: o.Dial, TLSClientConfig: withBundle(o.TLS, cfg),
 		TLSHandshakeTimeout: o.HandshakeTimeout,
 		IdleConnTimeout:     idleTimeout, MaxIdleConnsPerHost: maxIdleConnections,
 		MaxResponseHeaderBytes: MaxResponseHeaderBytes,
@@ -98,6 +98,22 @@ func New(ctx context.Context, o Options) (Client, error) {
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 	})
 	return Client{API: api, Credentials: cfg.Credentials, Region: cfg.Region, Transport: transport}, nil
+}
+
+// withBundle trusts the authorities that AWS_CA_BUNDLE or the profile names, unless given has its own. The SDK has put
+// them into the client of the credential chain.
+func withBundle(given *tls.Config, cfg aws.Config) *tls.Config {
+	chain, ok := cfg.HTTPClient.(*awshttp.BuildableClient)
+	if !ok || given != nil && given.RootCAs != nil {
+		return given
+	}
+	ofChain := chain.GetTransport().TLSClientConfig
+	if ofChain == nil || ofChain.RootCAs == nil {
+		return given
+	}
+	merged := cmp.Or(given, &tls.Config{MinVersion: tls.VersionTLS12}).Clone()
+	merged.RootCAs = ofChain.RootCAs
+	return merged
 }
 
 func (o *Options) loadOptions() []func(*config.LoadOptions) error {
