@@ -165,7 +165,7 @@ test-exits: ## compare the exit statuses of the previous release and this build 
 		./cmd/weir/e2e/combined -run '^TestReleasesExitTheSame$$' \
 		-args -before $(or $(BEFORE),$(LAST_RELEASE)) -after '$(AFTER)' $(if $(SHORT),-drawn 40)
 
-sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn)
+sinks-servers: ## install missing servers for the sink tests (PostgreSQL, MariaDB, ClickHouse, Mosquitto, RabbitMQ: Debian, as root; Kafka: mvn; MinIO: micromamba)
 	.ci/install sinks
 
 receivers-servers: ## install missing servers for the HTTP sink tests (Debian, as root; mvn)

@@ -23,6 +23,8 @@ data:
     # With the dead letters, less than the volume's sizeLimit, at which the pod would be evicted.
     max_bytes = "1GiB"
     compression = "zstd"
+    # The key also encrypts the copies in the bucket, where a stored request has its sender's headers.
+    key_env = "BACKLOG_KEY"
 
     [drain]
     deadletter_max_bytes = "256MiB"
@@ -61,6 +63,11 @@ spec:
             # weir creates the socket's directory.
             - {name: WEIR_SOCKET, value: /run/weir/socket/weir.sock}
             - {name: WEIR_ADMIN, value: "0.0.0.0:9185"}
+            # All pods need the same key. Create it once, and keep it for as long as the bucket has backlogs:
+            # kubectl create secret generic weir-backlog --from-literal=key="$(openssl rand -hex 32)"
+            - name: BACKLOG_KEY
+              valueFrom:
+                secretKeyRef: {name: weir-backlog, key: key}
           ports:
             - {name: weir-admin, containerPort: 9185}
           # No readiness probe: a full log would take the application out of its Service.

@@ -19,7 +19,7 @@ import (
 // One goroutine calls its methods, except where a method says otherwise.
 type adopter struct {
 	*shared
-	sink   Sink
+	sink   *liveSink
 	source *tracking.Source
 
 	wake         chan struct{} // capacity 1
@@ -31,13 +31,20 @@ type adopter struct {
 	term     *tracking.Term
 	slots    map[tracking.Number]*slot // of the term's unfinished copies
 	backlogs []*adoptedBacklog
-	// windowBytes is what the adopter has appended since the log last had none of its copies.
-	windowBytes int64
-	// reviewedAt is when the adopter last looked for objects to shrink or to move.
-	reviewedAt time.Time
-	keyIDs     []uint32
-	requests   pacer
-	counts     adopterFigures
+	// checkedID is the sink's id as of the last step. The backlogs that are not for it are being given back.
+	checkedID SinkID
+	// reservedAt is when it last took a backlog, and acceptedAt when the sink last accepted a record.
+	reservedAt, acceptedAt time.Time
+	// trialBytes is what it has appended since the sink last accepted a record, or had none to send.
+	trialBytes int64
+	// awaitsSuccess is true if it has given back a backlog since the sink last accepted a record.
+	awaitsSuccess bool
+	// reviewedAt is when it last looked at the fates of its copies, and shrunkAt when it last looked for objects to
+	// shrink or to move.
+	reviewedAt, shrunkAt time.Time
+	keyIDs               []uint32
+	requests             pacer
+	counts               adopterFigures
 
 	mu        sync.Mutex
 	published adopterFigures // guarded by mu
@@ -55,10 +62,11 @@ type adopterFigures struct {
 	isBusy bool
 }
 
-func newAdopter(s *shared, sink Sink, source *tracking.Source) *adopter {
+func newAdopter(s *shared, sink *liveSink, source *tracking.Source) *adopter {
 	return &adopter{
 		shared: s, sink: sink, source: source, wake: make(chan struct{}, 1), tidyRequests: make(chan tidyRequest),
 		term: source.Begin(time.Time{}), slots: map[tracking.Number]*slot{}, keyIDs: keyIDsOf(s.codec.keys()),
+		checkedID: sink.id(), requests: pacer{env: s.env},
 	}
 }
 
@@ -79,6 +87,10 @@ func (a *adopter) noteStuck(isStuck bool) {
 	signal(a.wake)
 }
 
+// withdrawAll keeps every present copy from being sent. The next step reads again those that are still wanted. It is
+// safe for concurrent use.
+func (a *adopter) withdrawAll() { a.source.End() }
+
 // run works until stopping is closed.
 func (a *adopter) run(ctx context.Context, stopping <-chan struct{}) {
 	for !isClosed(stopping) {
@@ -97,13 +109,22 @@ func (a *adopter) run(ctx context.Context, stopping <-chan struct{}) {
 			pause = 0
 		case a.counts.waitsFor != "":
 			pause = retryPause
+		case len(a.backlogs) > 0: // No signal says that a parked letter has died.
+			pause = min(a.interval, retryPause)
 		}
-		select {
-		case <-stopping:
-		case <-changed:
-		case <-wake:
-		case <-time.After(pause):
-		case result := <-a.tidyRequests:
+		var result tidyRequest
+		a.block(func() {
+			select {
+			case <-stopping:
+			case <-changed:
+			case <-wake:
+			case <-time.After(pause):
+			case result = <-a.tidyRequests:
+			}
+		})
+		clearSignal(changed)
+		clearSignal(wake)
+		if result != nil {
 			result <- a.tidy(ctx)
 		}
 	}
@@ -116,7 +137,9 @@ func (a *adopter) step(ctx context.Context, g goal) (hasMore bool, err error) {
 		return false, err
 	}
 	a.dropLost()
+	a.giveBackMoved()
 	a.noteKeys()
+	a.noteProgress()
 	var hasFed bool
 	var feedErr error
 	if g == keepUp && !a.hasEnded.Load() {
@@ -131,7 +154,7 @@ func (a *adopter) step(ctx context.Context, g goal) (hasMore bool, err error) {
 	return hasFed || hasReviewed || hasDeleted, err
 }
 
-// tidy removes all finished records from the adopted objects.
+// tidy removes all finished records from the adopted objects, and brings their marks up to date.
 func (a *adopter) tidy(ctx context.Context) error {
 	for {
 		hasMore, err := a.step(ctx, tidyUp)
@@ -150,9 +173,12 @@ func (a *adopter) collect(ctx context.Context) error {
 	ended := a.term.Err()
 	if ended != nil {
 		// A call that is in flight may still finish some copies.
-		if err := a.source.AwaitCalls(ctx); err != nil {
+		var err error
+		a.block(func() { err = a.source.AwaitCalls(ctx) })
+		if err != nil {
 			return err
 		}
+		a.notePasts()
 	}
 	isEmptied := false
 	for _, number := range a.term.TakeFinished() {
@@ -165,6 +191,8 @@ func (a *adopter) collect(ctx context.Context) error {
 		s.isFinished = true
 		o := s.object
 		o.unfinished--
+		o.backlog.records--
+		o.backlog.noteProgress()
 		if o.unfinished == 0 {
 			o.backlog.discard(o.name)
 			isEmptied = true
@@ -178,9 +206,11 @@ func (a *adopter) collect(ctx context.Context) error {
 			b.readAgain()
 		}
 	}
-	if ended != nil {
+	if errors.Is(ended, tracking.ErrCopyLost) {
 		a.log.Warn("the data directory has lost adopted records; reading them from the bucket again",
 			"sink", a.sink.ID.Name, "error", ended)
+	}
+	if ended != nil {
 		clear(a.slots)
 		a.term = a.source.Begin(time.Time{})
 	}
@@ -190,7 +220,7 @@ func (a *adopter) collect(ctx context.Context) error {
 // dropLost stops delivering the backlogs that another weir has taken over, usually their owner.
 func (a *adopter) dropLost() {
 	for _, b := range slices.Clone(a.backlogs) {
-		hasLease := b.phase == listing || b.phase == reading
+		hasLease := b.phase > claiming && b.phase < releasing
 		if !hasLease || b.lease.isHeld.Load() {
 			continue
 		}
@@ -220,7 +250,8 @@ func (a *adopter) withdraw(o *adoptedObject) {
 func (a *adopter) leave(b *adoptedBacklog, why parting) {
 	b.lease.abandon()
 	a.backlogs = slices.DeleteFunc(a.backlogs, func(other *adoptedBacklog) bool { return other == b })
-	a.directory.leave(b.name, why)
+	a.directory.noteRecords(b.name, b.records)
+	a.directory.leave(b.name, why, b.givenBack)
 }
 
 // noteKeys gives the refused backlogs another try after a reload of the keys.
@@ -263,6 +294,9 @@ func (a *adopter) releaseDone(ctx context.Context) error {
 		if !b.isDone() {
 			continue
 		}
+		if b.phase == reading && b.refused.count > 0 {
+			b.parting = unreadable
+		}
 		b.phase = releasing
 		if err := b.lease.release(ctx); err != nil {
 			return err
@@ -271,8 +305,8 @@ func (a *adopter) releaseDone(ctx context.Context) error {
 			a.directory.expectMore()
 		}
 		a.directory.noteRefused(b.name, b.refused)
-		a.leave(b, b.parting())
-		if b.parting() == emptied {
+		a.leave(b, b.parting)
+		if b.parting == emptied {
 			a.directory.listSoon()
 		}
 	}
@@ -282,10 +316,10 @@ func (a *adopter) releaseDone(ctx context.Context) error {
 // finish removes the finished records from the bucket, and gives up the leases. run must have returned.
 func (a *adopter) finish(ctx context.Context) {
 	cleanup := new(patience)
-	err := persist(ctx, cleanup, a.tidy)
+	err := a.persist(ctx, cleanup, a.tidy)
 	for _, b := range a.backlogs {
 		if b.phase != claiming { // Otherwise the lease may be a rival's.
-			err = cmp.Or(err, persist(ctx, cleanup, b.lease.release))
+			err = cmp.Or(err, a.persist(ctx, cleanup, b.lease.release))
 		}
 	}
 	for _, b := range a.backlogs {
@@ -300,9 +334,12 @@ func (a *adopter) finish(ctx context.Context) {
 func (a *adopter) publish() {
 	f := a.counts
 	f.unfinished = int64(len(a.slots))
-	f.isBusy = slices.ContainsFunc(a.backlogs, func(b *adoptedBacklog) bool {
-		return b.isReading() || len(b.taken) == 0 || len(b.garbage) > 0
-	})
+	for _, b := range a.backlogs {
+		f.isBusy = f.isBusy || b.phase != reading || len(b.unread) > 0 || len(b.taken) == 0 || len(b.garbage) > 0
+		if b.phase > listing {
+			a.directory.noteRecords(b.name, b.records)
+		}
+	}
 	open, _ := a.term.Counts()
 	f.isBusy = f.isBusy || open > 0
 	a.mu.Lock()

@@ -10,19 +10,22 @@ import (
 )
 
 // Bucket is the part of an object store under one prefix. All names are relative to that prefix. Each method makes one
-// request, which may have taken effect even if it fails. It must be safe for concurrent use, and its errors must have
-// no secret.
+// request, or a few to suit its server, which may have taken effect even if it fails. It must be safe for concurrent
+// use. Its errors must have no secret, and wrap ErrDenied if a right is missing.
 type Bucket interface {
 	// Put stores an object atomically, and returns its entity tag. It fails with ErrChanged if the condition is false.
 	// It may ignore the condition.
 	Put(ctx context.Context, name string, data []byte, c Condition) (tag string, err error)
-	// Get returns the first maxBytes of an object. It fails with ErrMissing or ErrDenied where those apply.
+	// Get returns the first maxBytes of an object. It fails with ErrMissing if there is none.
 	Get(ctx context.Context, name string, maxBytes int64) (data []byte, tag string, err error)
 	// Delete removes an object, which need not exist.
 	Delete(ctx context.Context, name string) error
 	// List returns one page of what lies directly in a folder. The folder is empty, or ends with a slash. The token is
 	// empty for the first page.
 	List(ctx context.Context, folder, token string) (Page, error)
+	// OldVersion returns the name of an object in any folder of which the server keeps a replaced or deleted version, or
+	// "" if there is none. It fails if the server may keep versions, and does not list them.
+	OldVersion(ctx context.Context) (name string, err error)
 }
 
 // These are the errors that a Bucket distinguishes.
@@ -50,9 +53,11 @@ type Page struct {
 
 // Entry is an object, or a folder if its name ends with a slash. The name is relative to the folder that was listed.
 type Entry struct {
-	Name, Tag string
-	Bytes     int64
-	Age       time.Duration // by the server's clock
+	Name string
+	// Tag changes with each write of the object, and serves as Condition.HasTag.
+	Tag   string
+	Bytes int64
+	Age   time.Duration // by the server's clock
 }
 
 const (
@@ -68,18 +73,26 @@ const (
 
 // client gives each request to a Bucket a timeout, and counts it. It is safe for concurrent use.
 type client struct {
+	env
 	bucket Bucket
 
 	puts, gets, deletes, lists, failures atomic.Uint64
 }
 
-// call makes one request that transfers about that many bytes.
-func (c *client) call(ctx context.Context, count *atomic.Uint64, bytes int64, request func(context.Context) error,
+var errNoAnswer = errors.New("the bucket did not answer in time")
+
+// timeoutFor returns the timeout of a request that transfers about that many bytes.
+func timeoutFor(bytes int64) time.Duration {
+	return requestTimeout + time.Duration(bytes/slowestBytesPerSecond)*time.Second
+}
+
+// call makes one request.
+func (c *client) call(ctx context.Context, count *atomic.Uint64, timeout time.Duration,
+	request func(context.Context) error,
 ) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	timeout := requestTimeout + time.Duration(bytes/slowestBytesPerSecond)*time.Second
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	count.Add(1)
@@ -92,43 +105,48 @@ func (c *client) call(ctx context.Context, count *atomic.Uint64, bytes int64, re
 	}
 	c.failures.Add(1)
 	if limited.Err() != nil {
-		return errors.New("the bucket did not answer in time")
+		return errNoAnswer
 	}
 	return err
 }
 
 func (c *client) put(ctx context.Context, name string, data []byte, condition Condition) (tag string, err error) {
-	err = c.call(ctx, &c.puts, int64(len(data)), func(ctx context.Context) (err error) {
+	return c.putWithin(ctx, timeoutFor(int64(len(data))), name, data, condition)
+}
+
+func (c *client) putWithin(ctx context.Context, timeout time.Duration, name string, data []byte, condition Condition,
+) (tag string, err error) {
+	err = c.call(ctx, &c.puts, timeout, func(ctx context.Context) (err error) {
 		tag, err = c.bucket.Put(ctx, name, data, condition)
 		return err
 	})
-	return tag, describe("write to", err)
+	return tag, describe(writing, err)
 }
 
 // get reads up to maxBytes of an object whose size is expected to be about bytes.
 func (c *client) get(ctx context.Context, name string, bytes, maxBytes int64) (data []byte, tag string, err error) {
-	err = c.call(ctx, &c.gets, bytes, func(ctx context.Context) (err error) {
+	err = c.call(ctx, &c.gets, timeoutFor(bytes), func(ctx context.Context) (err error) {
 		data, tag, err = c.bucket.Get(ctx, name, maxBytes)
 		return err
 	})
-	return data, tag, describe("read from", err)
+	return data, tag, describe(getting, err)
 }
 
 func (c *client) delete(ctx context.Context, name string) error {
-	err := c.call(ctx, &c.deletes, 0, func(ctx context.Context) error { return c.bucket.Delete(ctx, name) })
-	return describe("delete from", err)
+	err := c.call(ctx, &c.deletes, requestTimeout, func(ctx context.Context) error { return c.bucket.Delete(ctx, name) })
+	return describe(deleting, err)
 }
 
 // list returns the entries of a folder, in no order. isCut says that it has more than the limits allow.
 func (c *client) list(ctx context.Context, folder string) (all []Entry, isCut bool, err error) {
 	var page Page
 	for range maxListedPages {
-		err := c.call(ctx, &c.lists, 0, func(ctx context.Context) (err error) {
+		err := c.call(ctx, &c.lists, requestTimeout, func(ctx context.Context) (err error) {
 			page, err = c.bucket.List(ctx, folder, page.Next)
 			return err
 		})
 		if err != nil {
-			return nil, false, describe("list", err)
+			return nil, false, describe(enumerating, err)
 		}
 		all = append(all, page.Entries...)
 		if page.Next == "" && len(all) <= maxListedEntries {
@@ -141,12 +159,25 @@ func (c *client) list(ctx context.Context, folder string) (all []Entry, isCut bo
 	return all[:min(len(all), maxListedEntries)], true, nil
 }
 
+// operation names a kind of request, and the right that it needs.
+type operation struct{ verb, right string }
+
+var (
+	writing     = operation{"write to", "s3:PutObject"}
+	getting     = operation{"read from", "s3:GetObject"}
+	deleting    = operation{"delete from", "s3:DeleteObject"}
+	enumerating = operation{"list", "s3:ListBucket"}
+)
+
 // describe leaves out the object's name, so that the text stays the same while a failure lasts.
-func describe(operation string, err error) error {
-	if err == nil {
+func describe(o operation, err error) error {
+	switch {
+	case err == nil:
 		return nil
+	case errors.Is(err, ErrDenied):
+		return fmt.Errorf("%s the bucket, which needs %s: %w", o.verb, o.right, err)
 	}
-	return fmt.Errorf("%s the bucket: %w", operation, err)
+	return fmt.Errorf("%s the bucket: %w", o.verb, err)
 }
 
 func (c *client) requests() Requests {
@@ -154,7 +185,10 @@ func (c *client) requests() Requests {
 }
 
 // pacer runs requests in parallel while the bucket works. After a failure, one request must succeed first.
-type pacer struct{ hasFailed bool }
+type pacer struct {
+	env
+	hasFailed bool
+}
 
 // each calls request for each index below n, and returns the first error. It starts no further call after an error.
 func (p *pacer) each(n int, request func(i int) error) error {
@@ -169,7 +203,7 @@ func (p *pacer) each(n int, request func(i int) error) error {
 	var failure atomic.Pointer[error]
 	var workers sync.WaitGroup
 	for range min(n, parallelRequests) {
-		workers.Go(func() {
+		p.start(&workers, func() {
 			for i := int(next.Add(1)) - 1; i < n && failure.Load() == nil; i = int(next.Add(1)) - 1 {
 				if err := request(i); err != nil {
 					failure.CompareAndSwap(nil, &err)
@@ -177,7 +211,9 @@ func (p *pacer) each(n int, request func(i int) error) error {
 			}
 		})
 	}
-	workers.Wait()
+	if n > 0 {
+		p.block(workers.Wait)
+	}
 	if err := failure.Load(); err != nil {
 		p.hasFailed = true
 		return *err

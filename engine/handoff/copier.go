@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/engine/account"
-	"github.com/weir-agent/weir/internal/base/beat"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 )
@@ -34,7 +33,7 @@ var (
 // One goroutine calls its methods, except where a method says otherwise.
 type copier struct {
 	*shared
-	sink      Sink
+	sink      *liveSink
 	waiting   *account.Waiting
 	noteStuck func(isStuck bool)
 
@@ -88,11 +87,11 @@ type shardCopies struct {
 	newest *ownObject
 }
 
-func newCopier(s *shared, sink Sink, noteStuck func(bool)) *copier {
+func newCopier(s *shared, sink *liveSink, noteStuck func(bool)) *copier {
 	c := &copier{
 		shared: s, sink: sink, waiting: s.engine.FollowWaiting(sink.Delivery), noteStuck: noteStuck,
 		wake: make(chan struct{}, 1), tidyRequests: make(chan tidyRequest), marks: marks{interval: s.interval},
-		shards: make([]shardCopies, len(s.engine.ShardStats())),
+		shards: make([]shardCopies, len(s.engine.ShardStats())), uploads: pacer{env: s.env}, deletes: pacer{env: s.env},
 	}
 	c.published.safeAsOf = time.Now()
 	c.published.ends = make([]wab.Position, len(c.shards))
@@ -109,14 +108,19 @@ func (c *copier) run(ctx context.Context, stopping <-chan struct{}) {
 		if err != nil { // The status has the error.
 			nextLook = nextLook.Add(c.interval / looksPerInterval)
 		}
-		select {
-		case <-stopping:
-			return
-		case <-c.wake:
-		case <-time.After(time.Until(nextLook)):
-		case result := <-c.tidyRequests:
+		var result tidyRequest
+		c.block(func() {
+			select {
+			case <-stopping:
+			case <-c.wake:
+			case <-time.After(time.Until(nextLook)):
+			case result = <-c.tidyRequests:
+			}
+		})
+		clearSignal(c.wake)
+		if result != nil {
 			c.look(tidyUp)
-			result <- c.work(ctx, func() bool { return isClosed(stopping) })
+			result <- c.tidy(ctx, stopping)
 		}
 		if isClosed(stopping) {
 			return
@@ -124,13 +128,13 @@ func (c *copier) run(ctx context.Context, stopping <-chan struct{}) {
 	}
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
+// tidy fails unless it has done all that the last look has asked for.
+func (c *copier) tidy(ctx context.Context, stopping <-chan struct{}) error {
+	err := c.work(ctx, func() bool { return isClosed(stopping) })
+	if err == nil && isClosed(stopping) {
+		return errStopping
 	}
+	return err
 }
 
 // look finds out what the sink has finished, and what is due.
@@ -141,6 +145,11 @@ func (c *copier) look(g goal) {
 	c.views = c.waiting.Look()
 	c.marks.add(c.views)
 	c.collect()
+	if c.current != nil {
+		if of, _ := c.current.name.sink(); of != c.sink.id() { // A reload has changed the destination.
+			c.retire(c.current)
+		}
+	}
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.covered = s.covered.Without(c.views[i].Finished).Without(c.views[i].Reused)
@@ -188,32 +197,28 @@ func (c *copier) dueBefore(shard int) wab.Position {
 func (c *copier) collect() {
 	for _, o := range c.objects {
 		v := &c.views[o.name.shard]
-		if o.isDisowned || slices.ContainsFunc(o.claim, v.Lost.Overlaps) {
-			c.disown(o)
-		} else if slices.ContainsFunc(o.claim, v.Finished.Overlaps) {
-			o.claim = o.claim.Without(v.Finished)
-			o.hasFinished = true
+		switch {
+		case o.state == disowned: // Its claim stays as it is.
+		case slices.ContainsFunc(o.claim, v.Lost.Overlaps):
+			c.noteStrays(o.backlog, "the data directory has lost some of their records")
+			o.apply(diskLosesRecord)
+		case slices.ContainsFunc(o.claim, v.Finished.Overlaps):
+			o.release(v.Finished)
 		}
 		if slices.ContainsFunc(o.claim, v.Reused.Overlaps) {
 			o.reused = tally.Union(o.reused, v.Reused)
-		}
-		if len(o.claim) == 0 && !o.isStored() { // The bucket may be down for long, so the memory is freed now.
-			o.body = []byte{}
-			o.isGone = !o.isSent
 		}
 	}
 	c.dropGone()
 }
 
-// disown forgets an object whose records may be damaged here. One that is not stored yet is uploaded first.
-func (c *copier) disown(o *ownObject) {
-	c.noteStrays(o.backlog, "the data directory has lost some of their records")
-	o.isDisowned = true
-	o.isGone = o.isStored()
-}
-
 func (c *copier) dropGone() {
-	c.objects = slices.DeleteFunc(c.objects, func(o *ownObject) bool { return o.isGone })
+	c.objects = slices.DeleteFunc(c.objects, func(o *ownObject) bool { return o.state == gone })
+	for _, o := range c.objects {
+		if o.replaces != nil && o.replaces.state == gone { // It has become the only copy of its records.
+			o.replaces = nil
+		}
+	}
 }
 
 // coverOnlyClaims works out again which positions have a copy, after objects have appeared or vanished.
@@ -264,25 +269,24 @@ func (c *copier) step(ctx context.Context) (hasMore bool, err error) {
 
 // upload stores the objects of a round. Meanwhile it encodes those that follow, which takes about as long.
 func (c *copier) upload(ctx context.Context, unstored round) error {
+	if len(unstored) == 0 {
+		return nil
+	}
 	shards := c.shardsToPrepare(unstored)
-	result := make(chan error)
-	go func() {
-		result <- c.uploads.each(len(unstored), func(i int) error {
-			o := unstored[i]
-			o.isSent = true
-			_, err := c.client.put(ctx, o.backlog.name.path(o.name), o.body, Condition{})
-			if err == nil {
-				o.body = nil
-			}
-			return err
-		})
-	}()
+	var uploading sync.WaitGroup
+	var err error
+	c.start(&uploading, func() {
+		err = c.uploads.each(len(unstored), func(i int) error { return unstored[i].upload.advance(ctx) })
+	})
 	for _, shard := range shards {
 		c.copyNext(shard)
 	}
-	err := <-result
+	c.block(uploading.Wait)
 	for _, o := range unstored {
-		if o.isStored() {
+		if o.upload.hasBegun() {
+			o.apply(uploadBegins)
+		}
+		if isStored, _, _ := o.upload.state(); isStored {
 			c.noteStored(o)
 		}
 	}
@@ -292,13 +296,9 @@ func (c *copier) upload(ctx context.Context, unstored round) error {
 
 // noteStored lets the object that o replaces give up the records that o has.
 func (c *copier) noteStored(o *ownObject) {
-	if o.isDisowned {
-		o.isGone = true
-		return
-	}
-	if old := o.replaces; old != nil {
-		old.claim = old.claim.Without(o.claim)
-		old.hasFinished = true
+	o.apply(uploadSucceeds)
+	if old := o.replaces; old != nil && o.state == stored {
+		old.release(o.claim)
 		old.replacedInLook = 0 // The rest may follow at once.
 		o.replaces = nil
 	}
@@ -308,55 +308,78 @@ func (c *copier) noteStored(o *ownObject) {
 func (c *copier) deleteFinished(ctx context.Context) (int, error) {
 	var finished []*ownObject
 	for _, o := range c.objects {
-		if len(o.claim) == 0 && len(finished) < deletesPerStep {
+		if o.state == obsolete && len(finished) < deletesPerStep {
 			finished = append(finished, o)
 		}
 	}
-	err := c.deletes.each(len(finished), func(i int) (err error) {
+	err := c.deletes.each(len(finished), func(i int) error {
 		o := finished[i]
-		if o.isStored() || o.isSent {
-			err = c.client.delete(ctx, o.backlog.name.path(o.name))
+		err := c.client.delete(ctx, o.backlog.name.path(o.name))
+		if err == nil {
+			o.apply(deleteSucceeds)
 		}
-		o.isGone = err == nil
 		return err
 	})
 	c.dropGone()
 	return len(finished), err
 }
 
-// finish copies all that is left, and gives up the leases. run must have returned.
+// finish copies all that is left, copies again what has vanished from the bucket, and gives up the leases. run must
+// have returned.
 //
 // If some records have no copy in the end, the leases stay. The weir that adopts the backlog then finds an expired
 // lease, and reports that records may be lost.
 func (c *copier) finish(ctx context.Context) {
 	defer c.waiting.Close()
-	defer func() {
-		for _, b := range c.backlogs {
-			b.lease.abandon()
-		}
-	}()
+	defer c.abandon()
 	cleanup := new(patience)
+	hasListed := false
+	var err error
 	for ctx.Err() == nil {
 		c.look(handOver)
-		err := attempt(ctx, func(ctx context.Context) error { return c.work(ctx, func() bool { return false }) })
+		err = attempt(ctx, func(ctx context.Context) error { return c.work(ctx, func() bool { return false }) })
 		bucketFails := err != nil && !errors.Is(err, c.readErr)
 		isCopied := c.figures().uncopied() == 0
 		if !isCopied {
 			err = cmp.Or(err, errSkipped)
 		}
 		c.publishStop(isCopied, err)
+		// The listing comes once the disk has given all that it can, so that it delays no upload.
+		if !hasListed && (isCopied || !bucketFails) {
+			hasListed = true
+			for _, b := range c.backlogs {
+				b.needsListing = b.needsListing || c.hasObject(b, (*ownObject).isCopy)
+			}
+			continue
+		}
 		if isCopied && (err == nil || cleanup.hasRunOut()) {
 			break
 		}
 		if !isCopied && !bucketFails && cleanup.hasRunOut() {
 			return
 		}
-		beat.Sleep(ctx, stopRetryPause)
+		c.sleep(ctx, stopRetryPause)
 	}
 	if !c.figures().isComplete {
 		return
 	}
+	if err != nil {
+		c.unlimited.Warn("cannot verify or update the copies in the bucket; the next weir may send records that were "+
+			"delivered, dropped or dead", "sink", c.sink.ID.Name, "error", oneLine(err))
+	}
 	for _, b := range c.backlogs {
-		c.trouble.note(c, persist(ctx, cleanup, b.lease.release))
+		c.trouble.note(c, c.persist(ctx, cleanup, b.lease.release))
+	}
+}
+
+// abandon ends the requests that are still in flight.
+func (c *copier) abandon() {
+	for _, o := range c.objects {
+		if o.upload != nil {
+			o.upload.end()
+		}
+	}
+	for _, b := range c.backlogs {
+		b.lease.abandon()
 	}
 }

@@ -23,8 +23,8 @@
 // # The parts
 //
 // Each sink has a copier, which keeps this weir's backlog in the bucket, and an adopter, which delivers other backlogs.
-// One directory lists the prefix for all of them. Each part, and each lease, runs in its own goroutine. None of them
-// holds a lock during a request, and neither an ack nor a drain ever waits for them.
+// One directory lists the prefix for all of them. A probe tests the bucket. Each part, and each lease, runs in its own
+// goroutine. None of them holds a lock during a request, and neither an ack nor a drain ever waits for them.
 //
 // # The states of a backlog
 //
@@ -36,12 +36,15 @@
 //	free             adopted   a weir with that sink writes the lease, on condition that it is unchanged
 //	adopted          absent    the sink has finished all records, or the dead letters have moved to another backlog
 //	adopted          free      only objects are left that the adopter cannot read
+//	adopted          free      it makes no progress, or the adopter's sink has another destination now
 //	free, adopted    owned     the owner returns and overwrites the lease; the adopter then withdraws its copies
 //
 // # Where to look
 //
 //   - schedule.go, uploads.go: when a record is copied.
 //   - ownbacklog.go, marker.go: which objects a restarted, copied or damaged directory may delete.
+//   - ownobject.go: the states of an own object.
+//   - holding.go: when an adopter takes a backlog, and gives it back.
 //   - review.go: adopted dead letters.
-//   - names.go, object.go: the names and the format of the objects.
+//   - names.go, object.go, letters.go: the names and the format of the objects.
 package handoff

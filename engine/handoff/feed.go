@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/wab"
 )
@@ -15,10 +14,6 @@ import (
 // This file has the way of adopted records from the bucket into the log.
 
 const (
-	// The log has at most windowRecords of an adopter's copies that wait, and about windowBytes. The adopter appends
-	// again once half of the records are finished.
-	windowRecords = 1000
-	windowBytes   = 16 << 20
 	// fetchBytes limits the objects that an adopter reads ahead.
 	fetchBytes = 1 << 20
 	// feedsPerStep lets several rounds of small objects into the log between two rounds of deletes.
@@ -39,20 +34,18 @@ func (a *adopter) feed(ctx context.Context) (hasMore bool, err error) {
 // feedOnce goes on with the backlog that is being read, or claims another. It reports whether it did anything.
 func (a *adopter) feedOnce(ctx context.Context) (bool, error) {
 	a.counts.waitsFor = ""
-	open, _ := a.term.Counts()
-	if open == 0 {
-		a.windowBytes = 0
-	}
 	i := slices.IndexFunc(a.backlogs, (*adoptedBacklog).isReading)
 	if i < 0 {
-		return a.reserve(open), nil
+		return a.reserve(), nil
 	}
-	switch b := a.backlogs[i]; {
+	b := a.backlogs[i]
+	room, hasWindow := a.windowRoom(b)
+	switch {
 	case b.phase == claiming:
 		return true, a.claim(ctx, b)
 	case b.phase == listing:
 		return true, a.list(ctx, b)
-	case open > windowRecords/2 || a.windowBytes >= a.maxWindowBytes():
+	case !hasWindow:
 		return false, nil
 	case !a.hasRoom():
 		a.counts.waitsFor = AdoptionWaitsForRoom
@@ -60,46 +53,8 @@ func (a *adopter) feedOnce(ctx context.Context) (bool, error) {
 	case b.unread[0].payloads == nil:
 		return true, a.load(ctx, b)
 	default:
-		return a.append(b, windowRecords-open)
+		return a.append(b, room)
 	}
-}
-
-func (a *adopter) maxWindowBytes() int64 { return min(windowBytes, a.engine.MaxBytes()/16) }
-
-// hasRoom keeps adopted records from taking the space that this weir's own need. A fleet's dead letters travel from
-// weir to weir until somebody drops them, so they could fill any dead-letter queue.
-func (a *adopter) hasRoom() bool {
-	queueHasRoom := a.sink.Delivery.Letters.Stats().Room(deadletter.Spilled) > 0
-	logHasRoom := a.engine.UsedBytes() <= a.engine.MaxBytes()/4*3 && !a.engine.LowSpace()
-	return queueHasRoom && logHasRoom
-}
-
-// reserve picks the next backlog, if the sink could deliver it. open counts the copies that still wait in the log.
-func (a *adopter) reserve(open int) bool {
-	if !a.directory.hasOffer(a.sink.ID) {
-		return false
-	}
-	isStuck := a.stuckSince.Load() != nil || a.sink.Delivery.Stats().Paused
-	// Until the sink has shown that it works, one backlog is enough. Another weir may be better off.
-	isUnproven := open > 0 && time.Since(a.sink.Delivery.LastAccepted()) > longOutage
-	switch {
-	case isStuck:
-		a.counts.waitsFor = AdoptionWaitsForSink
-		return false
-	case !a.hasRoom():
-		a.counts.waitsFor = AdoptionWaitsForRoom
-		return false
-	case isUnproven || open > windowRecords/2:
-		return false
-	}
-	a.publishBusy()
-	chosen, found := a.directory.reserve(a.sink.ID)
-	if found {
-		a.backlogs = append(a.backlogs, &adoptedBacklog{
-			offer: chosen, lease: a.newLease(chosen.name, a.wake), passed: map[string]bool{}, denied: map[objectName]bool{},
-		})
-	}
-	return found
 }
 
 // publishBusy is called before a backlog leaves the directory's offers, so that no status misses it in both places.
@@ -114,7 +69,7 @@ func (a *adopter) claim(ctx context.Context, b *adoptedBacklog) error {
 	wasExpired := b.leaseTag != ""
 	err := b.lease.take(ctx, Condition{IsAbsent: !wasExpired, HasTag: b.leaseTag})
 	if errors.Is(err, ErrChanged) {
-		a.leave(b, takenOver)
+		a.leave(b, claimFailed)
 		return nil
 	}
 	if err != nil {
@@ -146,12 +101,24 @@ func (a *adopter) list(ctx context.Context, b *adoptedBacklog) error {
 	}
 	refusedBefore := b.refused.count
 	b.add(entries)
+	if !isCut {
+		a.forgetUnlisted(b, entries)
+	}
 	b.hasMore = isCut
 	b.phase = reading
 	if b.refused.count > refusedBefore {
 		a.reportRefusal(b)
 	}
 	return nil
+}
+
+// forgetUnlisted forgets the objects that have failed a read, and that a listing lacks.
+func (a *adopter) forgetUnlisted(b *adoptedBacklog, entries []Entry) {
+	for _, o := range b.objects() {
+		if b.doubted[o.name] && !slices.ContainsFunc(entries, func(e Entry) bool { return e.Name == o.name.String() }) {
+			a.forget(o)
+		}
+	}
 }
 
 func (a *adopter) reportRefusal(b *adoptedBacklog) {
@@ -170,15 +137,15 @@ func (a *adopter) load(ctx context.Context, b *adoptedBacklog) error {
 	}
 	body := o.body
 	o.body = nil
-	records, err := a.codec.decode(body, o.name.records)
+	records, marks, err := a.codec.decode(body, o.name.records)
 	if err != nil {
-		a.refuse(o, err)
-		return nil
+		return a.skipUndecodable(o, len(body), err)
 	}
+	delete(b.doubted, o.name)
 	o.payloads = enveloped(records)
 	o.keyID = keyIDOf(body)
 	if !o.isRead() {
-		o.makeSlots()
+		o.makeSlots(marks)
 	}
 	if !b.isCounted {
 		a.count(b)
@@ -223,19 +190,38 @@ func (a *adopter) get(ctx context.Context, o *adoptedObject) ([]byte, error) {
 // skipUnavailable handles the failure to read an object. It returns the error if the request should be repeated.
 func (a *adopter) skipUnavailable(o *adoptedObject, err error) error {
 	switch b := o.backlog; {
+	case !isUnavailable(err):
+		return err
+	case !b.doubted[o.name]:
+		// Another weir may have finished the object, or put its other records into a new one. Only a listing shows that.
+		b.doubted[o.name] = true
+		b.listAgain()
 	case errors.Is(err, ErrMissing):
-		// Another weir has finished the object, or has put its other records into a new one.
 		a.forget(o)
 		b.passed[o.name.String()] = true
-		b.phase = listing
-	case errors.Is(err, ErrDenied) && !b.denied[o.name]: // Only a listing shows whether the object exists.
-		a.forget(o)
-		b.denied[o.name] = true
-		b.phase = listing
-	case errors.Is(err, ErrDenied):
-		a.refuse(o, fmt.Errorf("%w: %s", errForAnotherWeir, oneLine(err)))
 	default:
-		return err
+		a.refuse(o, fmt.Errorf("%w: %s", errForAnotherWeir, oneLine(err)))
+	}
+	return nil
+}
+
+var errWrongAnswer = errors.New("read from the bucket: the answer is not the object that the listing has shown")
+
+// skipUndecodable handles an answer of that size that is no valid object. A proxy or a server in trouble can give such
+// an answer for an intact object. So the object counts as damaged only at the second answer, and only if that has the
+// object's size. It returns an error if the request should be repeated.
+func (a *adopter) skipUndecodable(o *adoptedObject, size int, reason error) error {
+	b := o.backlog
+	isProven := errors.Is(reason, errForAnotherWeir) || b.doubted[o.name] && int64(size) == o.bytes
+	if isProven || b.phase == leaving {
+		a.refuse(o, reason)
+		return nil
+	}
+	wasDoubted := b.doubted[o.name]
+	b.doubted[o.name] = true
+	b.listAgain()
+	if wasDoubted {
+		return errWrongAnswer
 	}
 	return nil
 }
@@ -258,11 +244,23 @@ func (a *adopter) refuse(o *adoptedObject, reason error) {
 			b.passed[later.name.String()] = true
 		}
 		b.unread = nil
+		b.recount()
 	}
 }
 
-// append stores up to most copies from the next object of a backlog in the log. It reports whether it made progress.
-func (a *adopter) append(b *adoptedBacklog, most int) (bool, error) {
+// refuseRest gives a backlog back because of an object, of which the sink may have finished a part.
+func (a *adopter) refuseRest(o *adoptedObject, reason error) {
+	b := o.backlog
+	b.refuse(o.name.String(), reason)
+	a.reportRefusal(b)
+	a.giveBack(b, unreadable)
+}
+
+var errRecordTooLarge = fmt.Errorf("%w: it has a record that is larger than wab.max_bytes", errForAnotherWeir)
+
+// append stores copies from the next object of a backlog in the log, as far as room allows. It reports whether it made
+// progress.
+func (a *adopter) append(b *adoptedBacklog, room tracking.Size) (bool, error) {
 	o := b.unread[0]
 	var slots []*slot
 	var payloads [][]byte
@@ -271,7 +269,15 @@ func (a *adopter) append(b *adoptedBacklog, most int) (bool, error) {
 		if s.isInLog || s.isFinished {
 			continue
 		}
-		if len(slots) == most || a.windowBytes+bytes >= a.maxWindowBytes() {
+		isTooLarge := int64(len(o.payloads[i])) > a.engine.MaxBytes()
+		if isTooLarge && len(slots) == 0 {
+			if b.hasOpenCopies() { // The earlier records are delivered first.
+				return false, nil
+			}
+			a.refuseRest(o, errRecordTooLarge)
+			return true, nil
+		}
+		if isTooLarge || len(slots) == room.Copies || bytes >= min(room.Bytes, a.engine.MaxBytes()/trialShare) {
 			break
 		}
 		slots = append(slots, s)
@@ -285,6 +291,9 @@ func (a *adopter) append(b *adoptedBacklog, most int) (bool, error) {
 		return true, nil
 	}
 	err := a.store(slots, payloads)
+	if errors.Is(err, tracking.ErrEnded) { // The next step begins another term.
+		return false, nil
+	}
 	if errors.Is(err, wab.ErrFull) || errors.Is(err, wab.ErrNoSpace) {
 		a.counts.waitsFor = AdoptionWaitsForRoom
 		return false, nil
@@ -292,7 +301,7 @@ func (a *adopter) append(b *adoptedBacklog, most int) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("store adopted records: %w", err)
 	}
-	a.windowBytes += bytes
+	a.trialBytes += bytes
 	a.counts.records += uint64(len(slots))
 	a.sink.Delivery.EndLinger() // They have waited long enough, and no more come until they are finished.
 	return true, nil
@@ -309,19 +318,24 @@ func (a *adopter) store(slots []*slot, payloads [][]byte) (err error) {
 		}
 	}()
 	stored := make([][]byte, len(slots))
+	pasts := make([][]tracking.Past, len(slots))
 	for i, s := range slots {
+		if s.past.Fate != tracking.Undecided {
+			pasts[i] = []tracking.Past{s.past}
+		}
 		stored[i], s.release, err = a.records.Fit(payloads[i])
 		if err != nil {
 			return err
 		}
 	}
-	first, err := a.term.Append(stored...)
+	first, err := a.term.Continue(stored, pasts)
 	if err != nil {
 		return err
 	}
 	for i, s := range slots {
 		s.isInLog = true
 		s.number = first + tracking.Number(i)
+		s.object.hasOpenCopies = true
 		a.slots[s.number] = s
 	}
 	return nil

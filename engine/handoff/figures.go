@@ -48,14 +48,15 @@ func (c *copier) publish() {
 		shard := o.name.shard
 		records := min(int64(o.name.records), int64(o.claim.Count()))
 		switch {
-		case o.isStored():
+		case o.isCopy():
 			f.copied += records
-		case o.replaces == nil:
+		case o.needsUpload() && o.replaces == nil:
 			f.unstored += records
 			lacksCopy[shard] = tally.Union(lacksCopy[shard], o.claim)
 		}
-		f.isBusy = f.isBusy || len(o.claim) == 0 || slices.ContainsFunc(o.claim, c.views[shard].InLog.Overlaps)
+		f.isBusy = f.isBusy || o.state == obsolete || slices.ContainsFunc(o.claim, c.views[shard].InLog.Overlaps)
 	}
+	f.isComplete = f.isComplete && f.uncopied() == 0 // A listing may have shown that objects have vanished.
 	for _, m := range c.marks.recent {
 		f.ends = m.ends
 		if isAllCopied(lacksCopy, m.ends) {

@@ -3,13 +3,16 @@ package handoff
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
@@ -17,11 +20,26 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// testdata/v1 has a backlog as a bucket would list it, with one plain and one encrypted object of the same records, and
-// the text of those records. Never change it. A new version of the format gets a new directory, which the flag writes.
+// Each directory of testdata has a backlog as a bucket would list it, with one plain and one encrypted object of the
+// same records, and the text of those records. Never change it. A new version of the format gets a new directory, which
+// the flag writes.
 var writesGolden = flag.String("write-golden", "", "a new directory for the golden objects of the present version")
 
-const goldenBacklog backlogName = "orders-http.20270104T120000-goldenobject"
+const goldenBacklog backlogName = "orders-httpx0123456789ab.20270104T120000-goldenobject"
+
+var goldenMarks = letterMarks{
+	1: {Fate: tracking.Rejected, Status: 400, Reason: "400: ungültig"},
+	2: {Fate: tracking.Rejected, Status: 400, Reason: "400: ungültig"},
+	5: {Fate: tracking.Parked, Reason: "timeout"},
+}
+
+func describeMarks(marks letterMarks) (text string) {
+	for _, i := range slices.Sorted(maps.Keys(marks)) {
+		m := marks[i]
+		text += fmt.Sprintf("record %d: dead=%t status=%d %q\n", i, m.Fate == tracking.Rejected, m.Status, m.Reason)
+	}
+	return text
+}
 
 // goldenRoutes has one route of each form. The last one is also that of adopted records.
 var goldenRoutes = []opening.Route{
@@ -74,7 +92,7 @@ func describeOpened(t *testing.T, table *opening.Table, stored []record.Record) 
 
 // describeAdopted returns what the sink of another weir gets from an object.
 func describeAdopted(t *testing.T, object []byte, count int) string {
-	records, err := (&codec{keys: func() [][]byte { return testKeys }}).decode(object, count)
+	records, marks, err := (&codec{keys: func() [][]byte { return testKeys }}).decode(object, count)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,19 +105,19 @@ func describeAdopted(t *testing.T, object []byte, count int) string {
 		}
 		stored = append(stored, record.Record{Source: record.Source(len(goldenRoutes) - 1), Payload: payload})
 	}
-	return describeOpened(t, adopter, stored)
+	return describeOpened(t, adopter, stored) + describeMarks(marks)
 }
 
 func TestEachKindOfRecordArrivesAsItsOwnerWouldSendIt(t *testing.T) {
 	owner := opening.NewTable(1, goldenRoutes).OnHost("owner")
-	want := describeOpened(t, owner, goldenRecords())
+	want := describeOpened(t, owner, goldenRecords()) + describeMarks(goldenMarks)
 	records, err := portable(owner, goldenRecords())
 	if err != nil {
 		t.Fatal(err)
 	}
 	files := map[string][]byte{"want.txt": []byte(want)}
 	for token, keys := range map[string][][]byte{"plainplainpl": nil, "sealedsealed": testKeys} {
-		object := (&codec{keys: func() [][]byte { return keys }}).encode(records)
+		object := (&codec{keys: func() [][]byte { return keys }}).encode(records, goldenMarks)
 		if got := describeAdopted(t, object, len(records)); got != want {
 			t.Errorf("the adopter sends\n%s\nand the owner\n%s", got, want)
 		}
@@ -135,7 +153,7 @@ func TestTheLargestRecordOfEachKindArrivesAsItsOwnerWouldSendIt(t *testing.T) {
 		if err != nil || fitting(records) != 1 {
 			t.Fatalf("a record of %s cannot be copied: %v", goldenRoutes[r.Source].Source, err)
 		}
-		object := (&codec{keys: func() [][]byte { return testKeys }}).encode(records)
+		object := (&codec{keys: func() [][]byte { return testKeys }}).encode(records, nil)
 		want := describeOpened(t, owner, []record.Record{r})
 		if got := describeAdopted(t, object, 1); got != want {
 			t.Errorf("the adopter sends\n%s\nand the owner\n%s", got, want)
@@ -156,7 +174,7 @@ func TestGoldenObjectsOpenWhole(t *testing.T) {
 		folder := filepath.Dir(path)
 		sink, _ := backlogName(filepath.Base(folder)).sink()
 		name, isValid := parseObjectName(filepath.Base(path))
-		if sink != (SinkID{Name: "orders", Type: "http"}) || !isValid {
+		if !sink.hasNameAndTypeOf(SinkID{Name: "orders", Type: "http"}) || !isValid {
 			t.Fatalf("%s is read as %+v of %+v", path, name, sink)
 		}
 		object, err := os.ReadFile(path)

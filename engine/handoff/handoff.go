@@ -1,8 +1,10 @@
 package handoff
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -10,6 +12,7 @@ import (
 
 	"github.com/weir-agent/weir/engine"
 	"github.com/weir-agent/weir/engine/tracking"
+	"github.com/weir-agent/weir/internal/base/turn"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
@@ -30,6 +33,11 @@ type Options struct {
 	Keys func() [][]byte
 	// Log is rate-limited. Unlimited is for the lines that must not be left out.
 	Log, Unlimited *slog.Logger
+	// Turns and Rand let a simulation fix the order of the goroutines, and the random choices. Both may be nil.
+	Turns turn.Scheduler
+	Rand  io.Reader
+	// Window lets a simulation scale the window of adopted records down. 0 is the default.
+	Window int
 }
 
 // Sink is a sink that takes part in the hand-off.
@@ -43,11 +51,20 @@ type Sink struct {
 	Adopted record.Source
 }
 
+// liveSink is a Sink whose destination a reload may change. It is safe for concurrent use.
+type liveSink struct {
+	Sink
+	changed atomic.Pointer[SinkID] // nil until the first change
+}
+
+func (s *liveSink) id() SinkID { return *cmp.Or(s.changed.Load(), &s.ID) }
+
 // Handoff runs the hand-off of one data directory. It is safe for concurrent use.
 type Handoff struct {
 	*shared
 	target string
 	sinks  []sinkParts
+	probe  *probe
 
 	running sync.WaitGroup
 	// stopping is closed when the goroutines are to end, and cancel then ends their requests.
@@ -59,6 +76,7 @@ type Handoff struct {
 
 // shared is what the copiers and the adopters of all sinks use. Its fields are fixed, and safe for concurrent use.
 type shared struct {
+	env
 	client    *client
 	codec     *codec
 	directory *directory
@@ -72,28 +90,30 @@ type shared struct {
 }
 
 type sinkParts struct {
-	id      SinkID
+	*liveSink
 	copier  *copier
 	adopter *adopter
 }
 
 // New prepares the hand-off, and finds the backlogs that the data directory owns. It makes no request.
 func New(o Options) *Handoff {
+	e := env{turns: o.Turns, random: o.Rand}
 	s := &shared{
-		client: &client{bucket: o.Bucket}, codec: &codec{keys: o.Keys},
+		env: e, client: &client{env: e, bucket: o.Bucket}, codec: &codec{keys: o.Keys},
 		trouble: &trouble{log: o.Log, failing: map[any]failure{}},
 		engine:  o.Engine, records: o.Records, host: o.Host, interval: o.Interval, log: o.Log, unlimited: o.Unlimited,
 	}
 	s.directory = newDirectory(s.client, s.trouble)
-	h := &Handoff{shared: s, target: o.Target, stopping: make(chan struct{})}
+	h := &Handoff{shared: s, target: o.Target, probe: newProbe(s.client, o.Host), stopping: make(chan struct{})}
 	markers, err := listMarkers(o.Engine.FS())
-	for _, sink := range o.Sinks {
-		source := o.Engine.Track(tracking.Options{Source: sink.Adopted, FinishesGivenUp: true})
+	for _, given := range o.Sinks {
+		sink := &liveSink{Sink: given}
+		source := o.Engine.Track(tracking.Options{Source: sink.Adopted, FinishesGivenUp: true, Window: o.Window})
 		a := newAdopter(s, sink, source)
 		c := newCopier(s, sink, a.noteStuck)
 		markers = c.continueMarked(markers)
 		s.directory.listed = append(s.directory.listed, a.wake)
-		h.sinks = append(h.sinks, sinkParts{id: sink.ID, copier: c, adopter: a})
+		h.sinks = append(h.sinks, sinkParts{liveSink: sink, copier: c, adopter: a})
 	}
 	for _, m := range markers {
 		o.Unlimited.Warn("this directory's backlog in the bucket is for a sink that is gone, or that has lost a source; "+
@@ -105,15 +125,17 @@ func New(o Options) *Handoff {
 	return h
 }
 
-// Start begins to copy and to adopt. The caller must then call Stop, before it closes the engine.
+// Start begins to test the bucket, to copy and to adopt. The caller must then call Stop, before it closes the
+// engine.
 func (h *Handoff) Start() {
 	var ctx, listing context.Context
 	ctx, h.cancel = context.WithCancel(context.Background())
 	listing, h.stopListing = context.WithCancel(ctx)
-	h.running.Go(func() { h.directory.run(listing) })
+	h.start(&h.running, func() { h.directory.run(listing) })
+	h.start(&h.running, func() { h.probe.run(ctx, listing, h.trouble) })
 	for _, s := range h.sinks {
-		h.running.Go(func() { s.copier.run(ctx, h.stopping) })
-		h.running.Go(func() { s.adopter.run(ctx, h.stopping) })
+		h.start(&h.running, func() { s.copier.run(ctx, h.stopping) })
+		h.start(&h.running, func() { s.adopter.run(ctx, h.stopping) })
 	}
 }
 
@@ -127,6 +149,40 @@ func (h *Handoff) EndAdoption() {
 // Refresh lists the bucket soon. The status is busy until that listing is done.
 func (h *Handoff) Refresh() { h.directory.refresh() }
 
+// SetSink must be called before the sink of that name begins to deliver to another destination. Its own records then
+// move to a backlog for that destination, and it gives back the backlogs that it has adopted for the former one.
+func (h *Handoff) SetSink(id SinkID) {
+	for _, s := range h.sinks {
+		if s.ID.Name == id.Name && s.id() != id {
+			s.changed.Store(&id)
+			s.adopter.withdrawAll()
+			h.directory.listSoon()
+		}
+	}
+}
+
+// Assign lets this weir adopt backlogs although they are for another destination, and returns their number. They are
+// those in the bucket now that have the given name, or that have it before the first dot of their name.
+func (h *Handoff) Assign(ctx context.Context, name string) (int, error) {
+	if err := h.directory.list(ctx); err != nil {
+		return 0, errors.New(oneLine(err))
+	}
+	return h.directory.assign(name, h.sinkIDs())
+}
+
+func (h *Handoff) sinkIDs() (all []SinkID) {
+	for _, s := range h.sinks {
+		all = append(all, s.id())
+	}
+	return all
+}
+
+// OldVersion returns the name of an object with records of which the bucket keeps an old version, or "".
+func (h *Handoff) OldVersion(ctx context.Context) (string, error) {
+	h.client.lists.Add(1)
+	return h.client.bucket.OldVersion(ctx)
+}
+
 // Tidy removes all finished records from the objects that this weir looks after, and then lists the bucket.
 func (h *Handoff) Tidy(ctx context.Context) error {
 	var errs []error
@@ -139,6 +195,8 @@ func (h *Handoff) Tidy(ctx context.Context) error {
 	return h.directory.list(ctx)
 }
 
+var errStopping = errors.New("weir is stopping")
+
 // tidyRequest receives the result of a request to tidy up. It has room for that.
 type tidyRequest chan error
 
@@ -147,7 +205,7 @@ func (h *Handoff) ask(ctx context.Context, part chan<- tidyRequest) error {
 	select {
 	case part <- result:
 	case <-h.stopping:
-		return errors.New("weir is stopping")
+		return errStopping
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -175,22 +233,24 @@ func (h *Handoff) Stop(ctx context.Context) []Result {
 	h.stopListing()
 	defer time.AfterFunc(lastRequestsTime, h.cancel).Stop()
 	done := make(chan struct{})
-	go func() {
+	h.start(new(sync.WaitGroup), func() {
 		defer close(done)
-		h.running.Wait()
+		h.block(h.running.Wait)
 		h.cancel()
 		var finishing sync.WaitGroup
 		for _, s := range h.sinks {
-			finishing.Go(func() { s.copier.finish(ctx) })
-			finishing.Go(func() { s.adopter.finish(ctx) })
+			h.start(&finishing, func() { s.copier.finish(ctx) })
+			h.start(&finishing, func() { s.adopter.finish(ctx) })
 		}
-		finishing.Wait()
-	}()
-	select {
-	case <-done:
-	case <-ctx.Done(): // A read of the disk may hang.
-		h.cancel()
-	}
+		h.block(finishing.Wait)
+	})
+	h.block(func() {
+		select {
+		case <-done:
+		case <-ctx.Done(): // A read of the disk may hang.
+		}
+	})
+	h.cancel()
 	results := make([]Result, len(h.sinks))
 	for i, s := range h.sinks {
 		results[i] = h.reportStop(s)
@@ -212,7 +272,7 @@ func (h *Handoff) reportStop(s sinkParts) Result {
 		reason = oneLine(own.stopErr)
 	}
 	h.unlimited.Error("the hand-off is incomplete; keep the data directory, because some records are only there",
-		"sink", s.id.Name, "records_not_copied", s.copier.countUncopied(own, adopted), "error", reason)
+		"sink", s.ID.Name, "records_not_copied", s.copier.countUncopied(own, adopted), "error", reason)
 	return result
 }
 

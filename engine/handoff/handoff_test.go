@@ -19,6 +19,9 @@ import (
 // copyTime is enough for a record to be copied.
 const copyTime = 2*simInterval + time.Second
 
+// probePuts is how many writes the test of the bucket makes.
+const probePuts = 2
+
 var discard = slog.New(slog.DiscardHandler)
 
 // orphan leaves a backlog in the bucket, with one object for each shard and each of counts.
@@ -54,7 +57,7 @@ func (w *world) wantLog(p *pod, text string) {
 	}
 }
 
-func TestAHealthyFleetUploadsNothing(t *testing.T) {
+func TestAHealthyFleetUploadsOnlyItsTest(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		w.addEndpoint()
 		w.endpoints[1].latency = 300 * time.Millisecond
@@ -68,25 +71,27 @@ func TestAHealthyFleetUploadsNothing(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		p.stop()
-		if r := w.requests(); r.Put+r.Get+r.Delete > 0 || w.missing() > 0 {
+		if r := w.requests(); r != (Requests{Put: 2, Get: 1, Delete: 1, List: r.List}) || w.missing() > 0 {
 			t.Errorf("the requests are %+v, and %d deliveries are missing", r, w.missing())
 		}
 	})
 }
 
-// Of an idle pod, only the directory makes requests, as TestAHealthyFleetUploadsNothing shows.
+// Of an idle pod, only the directory and the probe make requests, as TestAHealthyFleetUploadsOnlyItsTest shows.
 func TestAHundredIdlePodsMakeUnder40000RequestsADay(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		c := &client{bucket: connection{w, &pod{w: w}}}
 		ctx, cancel := context.WithTimeout(context.Background(), 24*time.Hour)
 		defer cancel()
 		for range 100 {
-			w.background.Go(func() { newDirectory(c, &trouble{failing: map[any]failure{}, log: discard}).run(ctx) })
+			failures := &trouble{failing: map[any]failure{}, log: discard}
+			w.background.Go(func() { newDirectory(c, failures).run(ctx) })
+			w.background.Go(func() { newProbe(c, "").run(ctx, ctx, failures) })
 		}
 		w.background.Wait()
 		r := w.requests()
 		t.Logf("%+v", r)
-		if r != (Requests{List: r.List}) || r.List >= 40_000 || r.List < 100*24*60/5 {
+		if r.Put+r.Get+r.Delete+r.List >= 40_000 || r.Delete < 100*24/4 || r.List < 100*24*60/5 {
 			t.Errorf("the requests are %+v", r)
 		}
 	})
@@ -397,7 +402,9 @@ func TestALostDeadLetterComesBackFromTheBucket(t *testing.T) {
 				p.stop()
 				lose(w, p.volume)
 				w.locked(func() { w.endpoints[0].rejects = false })
-				w.restart(p.volume)
+				p = w.restart(p.volume)
+				w.await("the letter", time.Minute, func() bool { return p.letters(deadletter.Dead) == 1 })
+				p.requeueDead()
 				w.settle(time.Minute)
 			})
 		})
@@ -493,7 +500,7 @@ func TestAnObjectThatVanishesOrIsDeniedDoesNotBlockTheAdopter(t *testing.T) {
 		simulate(t, 1, func(w *world) {
 			w.orphan(4)
 			backlog, _, _ := strings.Cut(w.objectNames()[0], "/")
-			first := backlogName(backlog).path(objectName{records: 1, token: newToken()})
+			first := backlogName(backlog).path(objectName{records: 1, token: env{}.token()})
 			w.plant(first, nil)
 			w.locked(func() {
 				w.bucket.denies = func(name string) bool {
@@ -521,7 +528,7 @@ func TestTheSpilledRecordsOfABusyKeyKeepTheirOrder(t *testing.T) {
 		w.endpoints[0].latency = 200 * time.Millisecond
 		p := w.start()
 		for range 2000 {
-			p.pushOne(0, false)
+			p.pushOne(0, sound)
 		}
 		p.push(orderKeys)
 		time.Sleep(copyTime)
@@ -601,7 +608,7 @@ func TestABurstNeedsFewUploads(t *testing.T) {
 		p := w.start()
 		time.Sleep(time.Millisecond) // The first look must not divide the records.
 		for range records {
-			p.pushOne(0, false)
+			p.pushOne(0, sound)
 		}
 		w.await("the copies", copyTime, func() bool { return p.status().CopiedRecords == records })
 		if names := w.objectNames(); len(names) != 2+1 {
@@ -641,7 +648,7 @@ func TestOnlyASinkOfTheSameNameAndTypeAdopts(t *testing.T) {
 		w.wantStatus(p, "a backlog for another sink", func(h *Status) bool {
 			b := h.Backlogs[0]
 			isDescribed := b.State == BacklogNoSink && b.Sink == "sink-0" && b.SinkType == "http"
-			return isDescribed && h.BacklogsWithoutSink == 1 && h.Requests.Put == 0 && !h.Busy
+			return isDescribed && h.BacklogsWithoutSink == 1 && h.Requests.Put == probePuts && !h.Busy
 		})
 	})
 }
@@ -666,7 +673,9 @@ func TestDeadLettersTravelWithoutTheirNeighborsAndShareALease(t *testing.T) {
 		w.wantStatus(p, "no work", func(h *Status) bool { return h.AdoptedBacklogs == 1 && !h.Busy })
 		p.kill()
 		w.locked(func() { w.endpoints[0].rejects = false })
-		w.start()
+		p = w.start()
+		w.await("the dead letters", time.Minute, func() bool { return p.letters(deadletter.Dead) == 3 })
+		p.requeueDead()
 		w.settle(time.Minute)
 		w.wantDuplicates(0)
 	})
@@ -742,7 +751,7 @@ func TestAWeirWithoutTheKeyAdoptsOnceItHasIt(t *testing.T) {
 		w.wantStatus(p, "a refusal", func(h *Status) bool {
 			isRefused := h.Backlogs[0].State == BacklogRefused && h.RefusedObjects == 1
 			needsKey := strings.Contains(h.LastRefusal, "needs the key") && h.LastRefusalNeeds == RefusalNeedsKey
-			return isRefused && needsKey && h.Requests.Put == 1 && !h.Busy
+			return isRefused && needsKey && h.Requests.Put == probePuts+1 && !h.Busy
 		})
 		w.locked(func() { p.keys = [][]byte{testKeys[1], testKeys[0]} })
 		w.settle(20 * time.Second)
@@ -767,14 +776,19 @@ func TestANewKeyReachesTheObjectsThatExist(t *testing.T) {
 	})
 }
 
-func TestAnEmptyFolderIsClaimedOnlyNowAndThen(t *testing.T) {
+// Some servers keep listing a folder whose objects are deleted.
+func TestEmptyFoldersAreNeitherClaimedNorReported(t *testing.T) {
 	simulate(t, 1, func(w *world) {
+		const folders = 200
 		w.bucket.keepsFolders = true
-		w.orphan(10)
+		for i := range folders {
+			sink := SinkID{Name: []string{"sink-0", "renamed"}[i%2], Type: "http"}
+			w.bucket.folders[newBacklogName(sink, w.token()).folder()] = true
+		}
 		p := w.start()
-		time.Sleep(skipTime / 2)
-		w.wantStatus(p, "no backlog", func(h *Status) bool {
-			return h.Adoptions == 1 && h.OtherBacklogs == 0 && h.Requests.Put == 2 && !h.Busy
+		time.Sleep(time.Hour)
+		w.wantStatus(p, "no backlog, and few requests", func(h *Status) bool {
+			return h.OtherBacklogs == 0 && h.Requests.Put == probePuts && h.Requests.List < 4*folders && !h.Busy
 		})
 	})
 }

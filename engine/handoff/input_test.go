@@ -25,7 +25,7 @@ func (w *world) plant(name string, data []byte) {
 // plainObject returns an object with a valid checksum, whatever its content.
 func plainObject(records, size uint32, batch []byte) []byte {
 	object := []byte(magic)
-	for _, n := range []uint32{version, 0, records, size} {
+	for _, n := range []uint32{version, 0, records, size, 0} {
 		object = binary.LittleEndian.AppendUint32(object, n)
 	}
 	return appendChecksum(append(object, batch...))
@@ -34,7 +34,7 @@ func plainObject(records, size uint32, batch []byte) []byte {
 func oneRecord(payload []byte, keys ...[]byte) []byte {
 	head := &uplink.Head{Segment: "shard_00/seg_00000001-0000000000000001.wab.sealed"}
 	c := &codec{keys: func() [][]byte { return keys }}
-	return c.encode([]uplink.Record{{Head: head, Index: 1, Payload: payload}})
+	return c.encode([]uplink.Record{{Head: head, Index: 1, Payload: payload}}, nil)
 }
 
 func withByte(object []byte, at int, value byte) []byte {
@@ -65,15 +65,20 @@ func TestAnUnusableObjectIsReportedAndStays(t *testing.T) {
 		"announced bomb": {object: plainObject(1, 1<<32-1, bomb), reason: "the limit is 17825792"},
 		"hidden bomb":    {object: plainObject(1, 100, bomb), reason: "the batch is damaged"},
 		"many records":   {object: plainObject(1<<32-1, 100, nil), reason: "its name says 1"},
-		"later":          {object: withByte(valid, versionAt, 2), reason: "has version 2", stopsBacklog: true},
-		"another key":    {object: oneRecord([]byte("x"), testKeys[1]), reason: "needs the key", stopsBacklog: true},
+		"version 0":      {object: appendChecksum(withByte(valid, versionAt, 0)[:len(valid)-checksumBytes]), reason: "damaged"},
+		"too many marks": {
+			object: appendChecksum(withByte(valid, headerBytes+sizesBytes, 200)[:len(valid)-checksumBytes]),
+			reason: "its marks are invalid",
+		},
+		"later":       {object: withByte(valid, versionAt, 3), reason: "has version 3", stopsBacklog: true},
+		"another key": {object: oneRecord([]byte("x"), testKeys[1]), reason: "needs the key", stopsBacklog: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 1, func(w *world) {
 				w.keys = testKeys[:1]
 				w.orphan(4)
 				backlog, _, _ := strings.Cut(w.objectNames()[0], "/")
-				betweenTheShards := backlogName(backlog).path(objectName{segment: 99, records: 1, token: newToken()})
+				betweenTheShards := backlogName(backlog).path(objectName{segment: 99, records: 1, token: env{}.token()})
 				w.plant(betweenTheShards, c.object)
 				p := w.start()
 				time.Sleep(time.Minute)
@@ -105,7 +110,7 @@ func TestOddNamesAreReportedAndStay(t *testing.T) {
 		odd := []string{
 			"notes.txt", "staging/x", ".lease", "../up.lease", "\x1b[2J\n<b>.lease", backlog + "x.lease",
 			backlog + "/README", backlog + "/deeper/x", backlog + "/\x00" + strings.Repeat("\xff", 900),
-			backlogName(backlog).path(objectName{first: 2, last: 1, records: 1, token: newToken()}),
+			backlogName(backlog).path(objectName{first: 2, last: 1, records: 1, token: env{}.token()}),
 		}
 		for _, name := range odd {
 			w.plant(name, []byte("text"))
@@ -167,7 +172,7 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, object []byte) {
 		// A valid checksum lets the changes reach what comes after it.
 		object = appendChecksum(slices.Clone(object[:max(len(object)-checksumBytes, 0)]))
-		records, err := c.decode(object, 1)
+		records, _, err := c.decode(object, 1)
 		if err == nil && len(records) != 1 {
 			t.Errorf("%d records", len(records))
 		}

@@ -4,10 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/weir-agent/weir/internal/base/beat"
 )
 
 const (
@@ -18,6 +17,7 @@ const (
 	// retryPause follows a failed request.
 	retryPause    = 2 * time.Second
 	maxLeaseBytes = 4 << 10
+	leaseVersion  = 1
 )
 
 // leaseContent is what a lease's object has. Other weirs go only by the object's time and its entity tag.
@@ -28,6 +28,13 @@ type leaseContent struct {
 	Holder string `json:"holder"`
 	// Serial gives each write another entity tag.
 	Serial uint64 `json:"serial"`
+}
+
+// next returns the text for a further write.
+func (c *leaseContent) next() []byte {
+	c.Serial++
+	text, _ := json.Marshal(c) // It has only text and numbers.
+	return append(text, '\n')
 }
 
 // lease is this weir's claim to a backlog. Once it is taken, a goroutine renews it, so that a slow upload cannot let it
@@ -52,7 +59,7 @@ type lease struct {
 func (s *shared) newLease(backlog backlogName, lost chan<- struct{}) *lease {
 	return &lease{
 		client: s.client, trouble: s.trouble, name: backlog.lease(), lost: lost,
-		content: leaseContent{Version: version, Host: s.host, Holder: newToken()},
+		content: leaseContent{Version: leaseVersion, Host: s.host, Holder: s.token()},
 	}
 }
 
@@ -65,22 +72,19 @@ func (l *lease) take(ctx context.Context, c Condition) error {
 	}
 	l.isHeld.Store(true)
 	renewing, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	done := make(chan struct{})
+	var renewer sync.WaitGroup
 	l.stopRenewing = func() {
 		cancel()
-		<-done
+		l.client.block(renewer.Wait)
 	}
-	go func() {
-		defer close(done)
-		l.renew(renewing)
-	}()
+	l.client.start(&renewer, func() { l.renew(renewing) })
 	return nil
 }
 
 func (l *lease) renew(ctx context.Context) {
 	defer l.trouble.note(l, nil)
 	pause := renewalPause
-	for beat.Sleep(ctx, pause) {
+	for l.client.sleep(ctx, pause) {
 		err := l.write(ctx, Condition{HasTag: l.tag})
 		if errors.Is(err, ErrChanged) {
 			l.isHeld.Store(false)
@@ -114,10 +118,8 @@ func (l *lease) write(ctx context.Context, c Condition) error {
 }
 
 func (l *lease) put(ctx context.Context, c Condition) error {
-	l.content.Serial++
-	text, _ := json.Marshal(l.content) // It has only text and numbers.
 	l.mayExist = true
-	tag, err := l.client.put(ctx, l.name, append(text, '\n'), c)
+	tag, err := l.client.put(ctx, l.name, l.content.next(), c)
 	if err == nil {
 		l.tag = tag
 	}
@@ -155,11 +157,4 @@ func (l *lease) release(ctx context.Context) error {
 	err := l.client.delete(ctx, l.name)
 	l.mayExist = err != nil
 	return err
-}
-
-func signal(to chan<- struct{}) {
-	select {
-	case to <- struct{}{}:
-	default:
-	}
 }

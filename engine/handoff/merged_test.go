@@ -76,7 +76,9 @@ func TestARecordAtThePositionOfAForeignLetterIsCopied(t *testing.T) {
 
 				w.locked(func() { w.endpoints[0].rejects = false })
 				w.setOutage(false)
-				w.start()
+				p = w.start()
+				w.await("the other records", 2*time.Minute, func() bool { return w.missing() == 1 && !p.status().Busy })
+				p.requeueDead()
 				w.settle(5 * time.Minute)
 			})
 		})

@@ -1,11 +1,12 @@
 package handoff
 
 import (
-	"crypto/rand"
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/wab"
@@ -16,21 +17,42 @@ import (
 const leaseSuffix = ".lease"
 
 var (
-	backlogPattern = regexp.MustCompile(`^([a-z0-9_-]{1,32})-([a-z0-9]{1,32})\.\d{8}T\d{6}-[a-z2-7]{12}$`)
-	objectPattern  = regexp.MustCompile(`^(\d{2})-(\d{19})-(\d{10})-(\d{10})-([0-9a-f]{16})-(\d{5})-([a-z2-7]{12})$`)
+	backlogPattern = regexp.MustCompile(
+		`^([a-z0-9_-]{1,32})-([a-z0-9]{1,32}?)(?:x([0-9a-f]{12}))?\.\d{8}T\d{6}-[a-z2-7]{12}$`)
+	objectPattern = regexp.MustCompile(`^(\d{2})-(\d{19})-(\d{10})-(\d{10})-([0-9a-f]{16})-(\d{5})-([a-z2-7]{12})$`)
 )
 
-// newToken returns 60 random bits.
-func newToken() string { return strings.ToLower(rand.Text()[:12]) }
+// SinkID says which sinks may deliver a backlog. A name alone would let a sink of another type or of another
+// environment take its records.
+type SinkID struct {
+	Name, Type string
+	// Digest stands for the sink's destination. It is empty in the name of a backlog that 1.8.0 has begun.
+	Digest string
+}
 
-// SinkID says which sinks may deliver a backlog. A name alone would let a sink of another type take its records.
-type SinkID struct{ Name, Type string }
+// DigestOf returns SinkID.Digest for the description of a destination.
+func DigestOf(destination string) string {
+	sum := sha256.Sum256([]byte(destination))
+	return hex.EncodeToString(sum[:6])
+}
+
+// String returns the part of a backlog's name that is the same for all backlogs of the sink.
+func (s SinkID) String() string {
+	if s.Digest == "" {
+		return s.Name + "-" + s.Type
+	}
+	return s.Name + "-" + s.Type + "x" + s.Digest
+}
+
+func (s SinkID) hasNameAndTypeOf(other SinkID) bool {
+	return s.Name == other.Name && s.Type == other.Type
+}
 
 // backlogName is the name of a backlog's folder, without the slash.
 type backlogName string
 
-func newBacklogName(sink SinkID) backlogName {
-	return backlogName(sink.Name + "-" + sink.Type + time.Now().UTC().Format(".20060102T150405-") + newToken())
+func newBacklogName(sink SinkID, token string) backlogName {
+	return backlogName(sink.String() + time.Now().UTC().Format(".20060102T150405-") + token)
 }
 
 // sink returns false unless the name is valid.
@@ -39,7 +61,7 @@ func (b backlogName) sink() (SinkID, bool) {
 	if parts == nil {
 		return SinkID{}, false
 	}
-	return SinkID{Name: parts[1], Type: parts[2]}, true
+	return SinkID{Name: parts[1], Type: parts[2], Digest: parts[3]}, true
 }
 
 func (b backlogName) folder() string           { return string(b) + "/" }
@@ -88,8 +110,14 @@ func (o objectName) positions() wab.Range {
 }
 
 // successor returns a new name in the same place of the order, for an object with that many records.
-func (o objectName) successor(records int) objectName {
+func (o objectName) successor(records int, token string) objectName {
 	o.records = records
-	o.token = newToken()
+	o.token = token
 	return o
+}
+
+// compareObjects sorts objects in the order of delivery.
+func compareObjects(a, b objectName) int {
+	return cmp.Or(cmp.Compare(a.shard, b.shard), cmp.Compare(a.segment, b.segment), cmp.Compare(a.first, b.first),
+		cmp.Compare(a.token, b.token))
 }

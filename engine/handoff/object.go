@@ -22,7 +22,9 @@ import (
 
 const (
 	magic   = "weirhand"
-	version = 1
+	version = 2
+	// marksSince is the first version that has marks.
+	marksSince = 2
 
 	versionAt     = len(magic)
 	keyIDAt       = versionAt + 4
@@ -79,11 +81,12 @@ func fitting(records []uplink.Record) int {
 }
 
 // encode returns an object. The records must fit into one.
-func (c *codec) encode(records []uplink.Record) []byte {
+func (c *codec) encode(records []uplink.Record, marks letterMarks) []byte {
 	sizes, batch := c.batches.Encode(records)
 	content := make([]byte, 0, sizesBytes+len(batch))
 	content = binary.LittleEndian.AppendUint32(content, uint32(sizes.Records))
 	content = binary.LittleEndian.AppendUint32(content, uint32(sizes.Bytes))
+	content = appendMarks(content, marks, len(records))
 	content = append(content, batch...)
 
 	keys := c.keys()
@@ -111,26 +114,36 @@ func cipherFor(key, salt []byte) (_ cipher.AEAD, nonce []byte) {
 	return aead, make([]byte, aead.NonceSize())
 }
 
-// decode returns all records of an object whose name announces that many, or an error that says why it cannot.
-func (c *codec) decode(object []byte, count int) ([]uplink.Record, error) {
+// decode returns the records and the marks of an object whose name announces that many records, or an error that says
+// why it cannot.
+func (c *codec) decode(object []byte, count int) ([]uplink.Record, letterMarks, error) {
 	content, err := c.open(object)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if len(content) < sizesBytes {
-		return nil, errors.New("it is damaged: it ends too early")
+		return nil, nil, errors.New("it is damaged: it ends too early")
 	}
 	records := binary.LittleEndian.Uint32(content)
 	size := binary.LittleEndian.Uint32(content[4:])
 	if int64(records) != int64(count) {
-		return nil, fmt.Errorf("it has %d records, and its name says %d", records, count)
+		return nil, nil, fmt.Errorf("it has %d records, and its name says %d", records, count)
 	}
 	if size > uplink.MaxBytes {
-		return nil, fmt.Errorf("it expands to %d bytes, and the limit is %d", size, uplink.MaxBytes)
+		return nil, nil, fmt.Errorf("it expands to %d bytes, and the limit is %d", size, uplink.MaxBytes)
 	}
-	decoded, _, err := c.batches.Decode(uplink.Header{Records: count, Bytes: int(size)}, content[sizesBytes:])
-	return decoded, err
+	batch := content[sizesBytes:]
+	var marks letterMarks
+	if versionOf(object) >= marksSince {
+		if marks, batch, err = cutMarks(batch, count); err != nil {
+			return nil, nil, err
+		}
+	}
+	decoded, _, err := c.batches.Decode(uplink.Header{Records: count, Bytes: int(size)}, batch)
+	return decoded, marks, err
 }
+
+func versionOf(object []byte) uint32 { return binary.LittleEndian.Uint32(object[versionAt:]) }
 
 // open verifies an object, and returns its content without the encryption.
 func (c *codec) open(object []byte) ([]byte, error) {
@@ -140,15 +153,15 @@ func (c *codec) open(object []byte) ([]byte, error) {
 	if len(object) < headerBytes+checksumBytes {
 		return nil, errors.New("it is damaged: it ends too early")
 	}
-	found := binary.LittleEndian.Uint32(object[versionAt:])
+	found := versionOf(object)
 	if found > version {
-		return nil, fmt.Errorf("%w %d, and this release reads version %d", errLaterVersion, found, version)
+		return nil, fmt.Errorf("%w %d, and this release reads up to version %d", errLaterVersion, found, version)
 	}
 	if len(object) > maxObjectBytes {
 		return nil, errTooLarge
 	}
 	end := len(object) - checksumBytes
-	if found != version || checksumOf(object[:end]) != binary.LittleEndian.Uint32(object[end:]) {
+	if found == 0 || checksumOf(object[:end]) != binary.LittleEndian.Uint32(object[end:]) {
 		return nil, errors.New("it is damaged: its checksum does not match")
 	}
 	header := object[:headerBytes]

@@ -2,8 +2,9 @@ package handoff
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"slices"
-	"time"
 
 	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -20,42 +21,13 @@ type ownBacklog struct {
 	needsListing bool
 	// hasStrays is true if the folder has objects that the copier cannot account for, and so must never delete.
 	hasStrays bool
+	// skipsLease is true if a stop has found the bucket too slow to wait for the lease.
+	skipsLease bool
 }
-
-// ownObject is an object of an own backlog.
-type ownObject struct {
-	backlog *ownBacklog
-	name    objectName
-	// claim has the positions of those of its records that are neither finished nor in a later object. It may also have
-	// positions of records that the sink does not take.
-	claim tally.Ranges
-	// reused has the positions at which it has a letter of another data directory, and lacks the log's later record.
-	reused tally.Ranges
-	keyID  uint32
-
-	// body is nil once the object is stored. isSent says that it may be stored nevertheless.
-	body   []byte
-	isSent bool
-	// replaces is the object that this one takes records from. It is nil once this one is stored.
-	replaces *ownObject
-
-	createdAt time.Time
-	// hasFinished is true if it may have records that its claim lacks.
-	hasFinished bool
-	// isUnverified is true for an object that a listing has shown. Its claim is inferred from its name.
-	isUnverified bool
-	// replacedInLook is the number of the last look after which a replacement was begun, or has proved impossible.
-	replacedInLook uint64
-	// isDisowned is true if the disk may have lost some of its records. Its claim then stays as it is.
-	isDisowned bool
-	isGone     bool
-}
-
-func (o *ownObject) isStored() bool { return o.body == nil }
 
 // continueMarked continues the backlogs that earlier runs have left for the sink, and returns the other markers.
 //
-// New objects go into the newest backlog that has the sink's present name, type and sources. The objects of any other
+// New objects go into the newest backlog that has the sink's present name, type, destination and sources. The objects of any other
 // backlog move there, as after a rename.
 func (c *copier) continueMarked(markers []marker) (others []marker) {
 	names := append([]string{c.sink.ID.Name}, c.engine.FormerNames(c.sink.ID.Name)...)
@@ -69,7 +41,7 @@ func (c *copier) continueMarked(markers []marker) (others []marker) {
 		}
 		b := c.addBacklog(m)
 		b.needsListing = true
-		if of == c.sink.ID && m.sources.Cmp(sources) == 0 {
+		if of == c.sink.id() && m.sources.Cmp(sources) == 0 {
 			c.current = b
 		}
 	}
@@ -89,7 +61,7 @@ func (c *copier) currentBacklog() *ownBacklog {
 	if c.current != nil {
 		return c.current
 	}
-	c.current = c.addBacklog(marker{backlog: newBacklogName(c.sink.ID), sources: bitsOf(c.sink.Sources)})
+	c.current = c.addBacklog(marker{backlog: newBacklogName(c.sink.id(), c.token()), sources: bitsOf(c.sink.Sources)})
 	if err := c.current.marker.write(c.engine.FS()); err != nil {
 		c.log.Warn("cannot note the backlog's name in the data directory; after a restart, it may be delivered twice",
 			"backlog", string(c.current.name), "error", err)
@@ -122,13 +94,12 @@ func (c *copier) retire(b *ownBacklog) {
 // because it will deliver its records in any case, so an adopter should yield.
 func (c *copier) secureBacklogs(ctx context.Context) error {
 	for _, b := range c.backlogs {
-		if !b.lease.isHeld.Load() {
-			b.needsListing = b.needsListing || c.hasObject(b, (*ownObject).isStored)
-			isNeeded := b.needsListing || c.hasObject(b, func(o *ownObject) bool { return len(o.claim) > 0 })
-			if !isNeeded {
+		if !b.lease.isHeld.Load() && !b.skipsLease {
+			b.needsListing = b.needsListing || c.hasObject(b, (*ownObject).isCopy)
+			if !b.needsListing && !c.hasObject(b, (*ownObject).needsUpload) {
 				continue
 			}
-			if err := b.lease.take(ctx, Condition{}); err != nil {
+			if err := c.takeLease(ctx, b); err != nil {
 				return err
 			}
 		}
@@ -141,12 +112,27 @@ func (c *copier) secureBacklogs(ctx context.Context) error {
 	return nil
 }
 
+// takeLease gives a slow bucket little time at a stop, because the lease would only prevent duplicates.
+func (c *copier) takeLease(ctx context.Context, b *ownBacklog) error {
+	if c.goal != handOver {
+		return b.lease.take(ctx, Condition{})
+	}
+	limited, cancel := context.WithTimeout(ctx, cleanupTime)
+	defer cancel()
+	err := b.lease.take(limited, Condition{})
+	if errors.Is(err, errNoAnswer) {
+		b.skipsLease = true
+		return nil
+	}
+	return err
+}
+
 func (c *copier) hasObject(b *ownBacklog, matches func(*ownObject) bool) bool {
 	return slices.ContainsFunc(c.objects, func(o *ownObject) bool { return o.backlog == b && matches(o) })
 }
 
 // reconcile compares the folder of a backlog with the objects that the copier knows. An earlier run, an adopter, or a
-// weir on a copy of this data directory may have changed it.
+// weir on a copy of this data directory may have changed it, and a lifecycle rule may have deleted objects.
 func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 	entries, isCut, err := c.client.list(ctx, b.name.folder())
 	if err != nil {
@@ -163,13 +149,20 @@ func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 			continue
 		}
 		// Nothing proves that an adopter has delivered a missing object, so its records are copied again.
-		o.isGone = o.isStored() && !unknown[o.name] && !isCut
+		if !unknown[o.name] && !isCut {
+			o.apply(listingLacksIt)
+		}
 		delete(unknown, o.name)
 	}
+	known := len(c.objects)
 	c.dropGone()
+	hasChanged := len(c.objects) < known || len(unknown) > 0
+	if len(c.objects) == 0 && len(entries) == 0 {
+		c.retire(b) // Other weirs look only rarely into a folder that they have found empty.
+	}
 	hasStrays := isCut
 	sources := slices.DeleteFunc(slices.Clone(c.sink.Sources), b.marker.lacks)
-	for name := range unknown {
+	for _, name := range slices.SortedFunc(maps.Keys(unknown), compareObjects) {
 		copied := account.Copied{
 			Shard: name.shard, Run: name.run, Range: name.positions(), Records: name.records, Sources: sources,
 		}
@@ -177,13 +170,16 @@ func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 			hasStrays = true
 			continue
 		}
-		claim := tally.Ranges{name.positions()}.Without(c.views[name.shard].Finished)
-		c.objects = append(c.objects, &ownObject{
-			backlog: b, name: name, claim: claim, hasFinished: true, isUnverified: true, keyID: c.codec.keyID(),
-		})
+		o := &ownObject{
+			backlog: b, name: name, state: listed, claim: tally.Ranges{name.positions()}, keyID: c.codec.keyID(),
+		}
+		o.release(c.views[name.shard].Finished)
+		c.objects = append(c.objects, o)
 	}
 	b.needsListing = false
-	c.coverOnlyClaims()
+	if hasChanged {
+		c.coverOnlyClaims()
+	}
 	if hasStrays {
 		c.noteStrays(b, "the data directory lacks their records, as after a restore, a copy or damage")
 	}
@@ -202,7 +198,7 @@ func (c *copier) releaseEmpty(ctx context.Context) error {
 		c.retire(b)
 		_ = b.marker.remove(c.engine.FS()) // The next start would only list the backlog again.
 		c.backlogs = slices.DeleteFunc(c.backlogs, func(other *ownBacklog) bool { return other == b })
-		c.directory.leave(b.name, emptied)
+		c.directory.leave(b.name, emptied, 0)
 		if b.hasStrays {
 			c.directory.expectMore()
 		}

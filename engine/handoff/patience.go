@@ -3,14 +3,13 @@ package handoff
 import (
 	"context"
 	"time"
-
-	"github.com/weir-agent/weir/internal/base/beat"
 )
 
 // This file says how a stop spends its limited time on requests.
 
 const (
-	// lastRequestsTime is how long a stop waits for the requests that are in flight, before it cancels them.
+	// lastRequestsTime is how long a stop waits for the requests that are in flight, before it cancels them. It
+	// cancels no upload.
 	lastRequestsTime = time.Second
 	// cleanupTime is how long a stop keeps repeating failed requests that would only prevent duplicates.
 	cleanupTime = 2 * time.Second
@@ -18,7 +17,8 @@ const (
 	stopRetryPause = 100 * time.Millisecond
 )
 
-// attempt calls step with a part of the time that is left, so that a request which hangs does not use it all.
+// attempt calls step with a part of the time that is left, so that a request which hangs does not use it all. An upload
+// goes on after that, beside the request of the next attempt.
 func attempt(ctx context.Context, step func(context.Context) error) error {
 	deadline, hasDeadline := ctx.Deadline()
 	if !hasDeadline {
@@ -41,10 +41,10 @@ func (p *patience) hasRunOut() bool {
 }
 
 // persist repeats step until it succeeds, or until ctx or the patience ends.
-func persist(ctx context.Context, p *patience, step func(context.Context) error) error {
+func (e env) persist(ctx context.Context, p *patience, step func(context.Context) error) error {
 	for {
 		err := attempt(ctx, step)
-		if err == nil || p.hasRunOut() || !beat.Sleep(ctx, stopRetryPause) {
+		if err == nil || p.hasRunOut() || !e.sleep(ctx, stopRetryPause) {
 			return err
 		}
 	}

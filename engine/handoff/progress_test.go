@@ -44,10 +44,10 @@ func TestACopierWithADeadLetterIsBusyUntilTheOtherCopiesAreDeleted(t *testing.T)
 // Letters can finish one by one, and each shrink costs three requests.
 func TestAnAdopterPausesBeforeItShrinksAnObject(t *testing.T) {
 	simulate(t, 1, func(w *world) {
-		w.endpoints[0].rejects = true
+		w.endpoints[0].fails = true
 		w.setOutage(true)
 		owner := w.start()
-		owner.pushRejected()
+		owner.pushFailing()
 		owner.push(10).stop()
 		w.setOutage(false)
 		w.start()

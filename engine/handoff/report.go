@@ -17,14 +17,15 @@ type Status struct {
 	// intervals and one upload while the bucket keeps up.
 	UncopiedAgeSeconds float64 `json:"uncopied_age_seconds"`
 
-	// Failure is the last error of the bucket, or of reading the records for it. It is empty while the hand-off works.
-	// It is one line of text that a server may have chosen, and has no secret.
+	// Failure is the last error of the bucket, of its test, or of reading the records for it. It is empty while the
+	// hand-off works. It is one line of text that a server may have chosen, and has no secret.
 	Failure      string     `json:"failure,omitempty"`
 	FailingSince *time.Time `json:"failing_since,omitempty"`
 	// IncompleteStop is set once a stop has given up with records that have no copy.
 	IncompleteStop bool `json:"incomplete_stop,omitempty"`
 
-	// Busy is set while weir has work in the bucket that ends by itself: a listing, objects to delete, a backlog to adopt,
+	// Busy is set while weir has work in the bucket that ends by itself: its first test, a listing,
+	// objects to delete, a backlog to adopt,
 	// or a lease of which it does not know yet whether its holder is alive. weir drain wait waits for that.
 	Busy bool `json:"busy"`
 	// OwnBacklogs names this weir's own folders under the prefix. Each sink has at most one for long.
@@ -37,12 +38,17 @@ type Status struct {
 	// AdoptedBacklogs counts those of OtherBacklogs that this weir is delivering.
 	AdoptedBacklogs int `json:"adopted_backlogs"`
 	// UnclaimedBacklogs counts those of OtherBacklogs for which no weir has a valid lease. That is normal during an
-	// outage, because a weir adopts only while its sink makes progress.
+	// outage, because a weir keeps a backlog only while it makes progress.
 	UnclaimedBacklogs int `json:"unclaimed_backlogs"`
 	// UnclaimedAgeSeconds is how long this weir has seen the oldest of those without a lease.
 	UnclaimedAgeSeconds float64 `json:"unclaimed_age_seconds"`
-	// BacklogsWithoutSink counts those of UnclaimedBacklogs that are for a sink whose name and type this weir lacks.
+	// BacklogsWithoutSink counts those of UnclaimedBacklogs that are for a sink whose name, type and destination this
+	// weir lacks.
 	BacklogsWithoutSink int `json:"backlogs_without_sink"`
+	// RecordsInAdoptedBacklogs counts the unfinished records of AdoptedBacklogs, including those that weir has yet to
+	// read. RecordsInUnclaimedBacklogs counts all records of UnclaimedBacklogs.
+	RecordsInAdoptedBacklogs   int64 `json:"records_in_adopted_backlogs"`
+	RecordsInUnclaimedBacklogs int64 `json:"records_in_unclaimed_backlogs"`
 	// Backlogs describes up to MaxListedBacklogs of OtherBacklogs. Those that no weir holds come first.
 	Backlogs []BacklogStatus `json:"backlogs,omitempty"`
 	// AdoptionWaits says why this weir leaves an unclaimed backlog of its sinks alone for now. It is empty, or one of
@@ -54,8 +60,8 @@ type Status struct {
 	RefusedObjects int `json:"refused_objects"`
 	// LastRefusal names one of them, and gives the reason. Whoever can write to the prefix chooses a part of the text.
 	LastRefusal string `json:"last_refusal,omitempty"`
-	// LastRefusalNeeds says what would let weir read that object: RefusalNeedsKey, RefusalNeedsUpgrade or
-	// RefusalNeedsAccess. It is empty if no weir can read it.
+	// LastRefusalNeeds says what would let weir read that object: RefusalNeedsKey, RefusalNeedsUpgrade,
+	// RefusalNeedsRoom or RefusalNeedsAccess. It is empty if no weir can read it.
 	LastRefusalNeeds string `json:"last_refusal_needs,omitempty"`
 
 	// Adoptions counts the backlogs that this weir has begun to deliver since startup, and AdoptedRecords the records
@@ -92,6 +98,7 @@ const (
 	RefusalNeedsKey     = "key"
 	RefusalNeedsUpgrade = "upgrade"
 	RefusalNeedsAccess  = "access"
+	RefusalNeedsRoom    = "room"
 )
 
 // BacklogStatus is a backlog in the bucket that another weir has written.
@@ -102,17 +109,23 @@ type BacklogStatus struct {
 	SinkType string `json:"sink_type"`
 	// State is one of the constants below.
 	State string `json:"state"`
+	// Records counts its records, or the unfinished ones if it is adopted. It is 0 if another weir holds it.
+	Records int64 `json:"records"`
 	// UnclaimedSeconds is how long this weir has seen it without a lease. It is 0 if it is held or adopted.
 	UnclaimedSeconds float64 `json:"unclaimed_seconds,omitempty"`
 }
 
-// The values of BacklogStatus.State. The last three count as unclaimed.
+// The values of BacklogStatus.State. All but the first two count as unclaimed.
 const (
 	BacklogHeld      = "held"      // another weir has its lease
 	BacklogAdopted   = "adopted"   // this weir delivers it
 	BacklogUnclaimed = "unclaimed" // this weir can adopt it
 	BacklogRefused   = "refused"   // this weir cannot read its next object
 	BacklogNoSink    = "no_sink"   // this weir has no sink of its name and type
+	// This weir's sink of that name and type has another destination.
+	BacklogOtherDestination = "other_destination"
+	// This weir has made no progress with it, and lets another weir try.
+	BacklogGivenBack = "given_back"
 )
 
 // Requests counts requests to the bucket by their kind. Each page of a listing is one request.

@@ -33,6 +33,14 @@ type simBucket struct {
 	keepsFolders bool
 	folders      map[string]bool
 	requests     Requests
+	// refuses, unless it is nil, returns the error for a kind of request, or nil.
+	refuses func(o operation, name string, c Condition) error
+	// garbles, unless it is nil, may replace the answer to a read.
+	garbles func(name string, data []byte) []byte
+	// uploadTime is how much longer a write takes, which has no effect if it is canceled meanwhile.
+	uploadTime time.Duration
+	// ageError is added to the ages in a listing.
+	ageError time.Duration
 	// denies, unless it is nil, says which objects must not be read.
 	denies func(name string) bool
 	// failsUpload, unless it is nil, says which objects cannot be stored at present.
@@ -58,39 +66,51 @@ type connection struct {
 }
 
 // request applies a request as the weather allows. apply is called with world.mu held.
-func (c connection) request(ctx context.Context, count *uint64, apply func() error) error {
+func (c connection) request(ctx context.Context, count *uint64, o operation, name string, condition Condition,
+	apply func() error,
+) error {
 	w := c.w
 	if err := c.pod.awaitThaw(); err != nil {
 		return err
 	}
 	w.mu.Lock()
 	*count++
+	w.traceLocked("%s %q", o.verb, name)
+	uploadTime := w.bucket.uploadTime
 	weather := w.bucket.weather
 	latency := w.bucket.latency
-	luck := w.random.IntN(6)
-	delay := time.Duration(w.random.Int64N(int64(40 * time.Second)))
+	luck := w.luck.IntN(6)
+	delay := time.Duration(w.luck.Int64N(int64(40 * time.Second)))
 	w.mu.Unlock()
 	applyNow := func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
+		if refuses := w.bucket.refuses; refuses != nil {
+			if err := refuses(o, name, condition); err != nil {
+				return err
+			}
+		}
 		return apply()
 	}
-	time.Sleep(latency / 2)
+	if o == writing && uploadTime > 0 && !w.sleep(ctx, uploadTime) {
+		return ctx.Err()
+	}
+	w.pass(latency / 2)
 	switch {
 	case weather == down, weather == losesResponses && luck == 0:
 		return errUnavailable
 	case weather == hanging:
-		<-ctx.Done()
+		w.block(func() { <-ctx.Done() })
 		return ctx.Err()
 	case weather == delays && luck < 2:
-		w.background.Go(func() {
-			time.Sleep(delay)
+		w.env.start(&w.background, func() {
+			w.pass(delay)
 			_ = applyNow()
 		})
 		return errUnavailable
 	}
 	err := applyNow()
-	time.Sleep(latency / 2)
+	w.pass(latency / 2)
 	if weather == losesResponses && luck < 3 {
 		return errUnavailable
 	}
@@ -100,7 +120,7 @@ func (c connection) request(ctx context.Context, count *uint64, apply func() err
 func (c connection) Put(ctx context.Context, name string, data []byte, condition Condition) (string, error) {
 	b := &c.w.bucket
 	tag := fmt.Sprintf("%x", sha256.Sum256(data))
-	return tag, c.request(ctx, &b.requests.Put, func() error {
+	return tag, c.request(ctx, &b.requests.Put, writing, name, condition, func() error {
 		old, exists := b.objects[name]
 		isFalse := condition.IsAbsent && exists || condition.HasTag != "" && condition.HasTag != old.tag
 		if isFalse && !b.ignoresConditions {
@@ -124,13 +144,16 @@ func (c connection) Put(ctx context.Context, name string, data []byte, condition
 
 func (c connection) Get(ctx context.Context, name string, maxBytes int64) ([]byte, string, error) {
 	found := make(chan simObject, 1)
-	err := c.request(ctx, &c.w.bucket.requests.Get, func() error {
+	err := c.request(ctx, &c.w.bucket.requests.Get, getting, name, Condition{}, func() error {
 		if denies := c.w.bucket.denies; denies != nil && denies(name) {
 			return ErrDenied
 		}
 		o, exists := c.w.bucket.objects[name]
 		if !exists {
 			return ErrMissing
+		}
+		if garbles := c.w.bucket.garbles; garbles != nil {
+			o.data = garbles(name, o.data)
 		}
 		found <- o
 		return nil
@@ -143,7 +166,7 @@ func (c connection) Get(ctx context.Context, name string, maxBytes int64) ([]byt
 }
 
 func (c connection) Delete(ctx context.Context, name string) error {
-	return c.request(ctx, &c.w.bucket.requests.Delete, func() error {
+	return c.request(ctx, &c.w.bucket.requests.Delete, deleting, name, Condition{}, func() error {
 		c.w.deleteObjectLocked(name)
 		return nil
 	})
@@ -151,7 +174,7 @@ func (c connection) Delete(ctx context.Context, name string) error {
 
 func (c connection) List(ctx context.Context, folder, token string) (Page, error) {
 	listed := make(chan Page, 1)
-	err := c.request(ctx, &c.w.bucket.requests.List, func() error {
+	err := c.request(ctx, &c.w.bucket.requests.List, enumerating, folder, Condition{}, func() error {
 		listed <- c.w.bucket.page(folder, token)
 		return nil
 	})
@@ -161,6 +184,8 @@ func (c connection) List(ctx context.Context, folder, token string) (Page, error
 	return <-listed, nil
 }
 
+func (connection) OldVersion(context.Context) (string, error) { return "", nil }
+
 // page returns the entries after the token. They are in descending order, because a caller must not rely on any.
 func (b *simBucket) page(folder, token string) (page Page) {
 	entries := map[string]Entry{}
@@ -169,7 +194,7 @@ func (b *simBucket) page(folder, token string) (page Page) {
 		if inner, _, isDeeper := strings.Cut(rest, "/"); isInside && isDeeper {
 			entries[inner+"/"] = Entry{Name: inner + "/"}
 		} else if isInside {
-			entries[rest] = Entry{Name: rest, Tag: o.tag, Bytes: int64(len(o.data)), Age: time.Since(o.writtenAt)}
+			entries[rest] = Entry{Name: rest, Tag: o.tag, Bytes: int64(len(o.data)), Age: time.Since(o.writtenAt) + b.ageError}
 		}
 	}
 	for name := range b.folders {

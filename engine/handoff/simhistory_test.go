@@ -2,6 +2,7 @@ package handoff
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -13,6 +14,7 @@ import (
 	"weak"
 
 	"github.com/weir-agent/weir/internal/test/testtier"
+	"github.com/weir-agent/weir/internal/test/turntest"
 )
 
 var (
@@ -20,8 +22,8 @@ var (
 	firstSeed    = flag.Uint64("first-seed", 1, "the seed of the first of them")
 )
 
-// TestHistoriesLoseNothing draws histories of a fleet. A seed fixes the steps, but not how the goroutines interleave or
-// which names they choose, so the oracle must hold for every schedule.
+// TestHistoriesLoseNothing draws histories of a fleet. A seed fixes the steps and the names, and together with the
+// flag -order also how the goroutines interleave.
 func TestHistoriesLoseNothing(t *testing.T) {
 	count := *historyCount
 	if count == 0 {
@@ -30,7 +32,27 @@ func TestHistoriesLoseNothing(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+uint64(count); seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			simulate(t, seed, func(w *world) { newHistory(w, seed).run() })
+			simulateInOrder(t, seed, turntest.Order(), func(w *world) { newHistory(w, seed).run() })
+		})
+	}
+}
+
+func TestASeedReplaysExactly(t *testing.T) {
+	if turntest.Order() == turntest.GoChooses {
+		t.Skip("Go chooses the order of goroutines")
+	}
+	count := cmp.Or(*historyCount, testtier.Size(2, 20))
+	for seed := *firstSeed; seed < *firstSeed+uint64(count); seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			t.Parallel()
+			var traces [2]string
+			for i := range traces {
+				simulateInOrder(t, seed, turntest.Order(), func(w *world) {
+					newHistory(w, seed).run()
+					w.locked(func() { traces[i] = w.trace.String() })
+				})
+			}
+			turntest.WantSameTrace(t, traces[0], traces[1])
 		})
 	}
 }
@@ -56,6 +78,8 @@ type history struct {
 	draw *rand.Rand
 	// idle has the volumes that no pod uses, and that will be used again.
 	idle []*volume
+	// isGentle is true if pods only stop, and the bucket works. No dead letter may then come back to life.
+	isGentle bool
 }
 
 func newHistory(w *world, seed uint64) *history {
@@ -72,7 +96,12 @@ func newHistory(w *world, seed uint64) *history {
 	if h.oneIn(2) {
 		w.padding = strings.Repeat("x", 3000) // A segment then fills within a history.
 	}
-	w.bucket.ignoresConditions = h.oneIn(4)
+	if h.oneIn(2) {
+		w.window = 16
+	}
+	h.isGentle = h.oneIn(3)
+	w.bucket.ignoresConditions = !h.isGentle && h.oneIn(4)
+	w.mayRevive = w.bucket.ignoresConditions
 	w.bucket.keepsFolders = h.oneIn(6)
 	if h.oneIn(3) {
 		w.bucket.pageEntries = 7
@@ -80,6 +109,7 @@ func newHistory(w *world, seed uint64) *history {
 	}
 	for _, e := range w.endpoints {
 		e.rejects = true
+		e.fails = true
 	}
 	return h
 }
@@ -89,14 +119,20 @@ func (h *history) oneIn(n int) bool { return h.draw.IntN(n) == 0 }
 func (h *history) run() {
 	steps := []func(){
 		h.pushSome, h.pushSome, h.pushSome, h.pushSome, h.wait, h.wait, h.wait,
-		h.changeEndpoint, h.changeEndpoint, h.changeWeather,
-		h.startOne, h.startOne, h.stopOne, h.killOne, h.freezeOrThaw, h.misuseVolume,
+		h.changeEndpoint, h.changeEndpoint, h.startOne, h.startOne, h.stopOne,
+	}
+	if !h.isGentle {
+		steps = append(steps, h.changeWeather, h.killOne, h.freezeOrThaw, h.misuseVolume)
 	}
 	h.start()
 	h.start()
 	h.setOutage(true)
-	for range 70 {
+	for i := range 70 {
 		steps[h.draw.IntN(len(steps))]()
+		if i == 35 {
+			h.wantProgress()
+			h.setOutage(h.oneIn(2))
+		}
 	}
 	h.recover()
 }
@@ -118,8 +154,12 @@ func (h *history) pushSome() {
 		p.push(1 + h.draw.IntN(8))
 		if h.oneIn(8) {
 			p.pushRejected()
+			p.pushOne(keyOfRejected, sound)
 		}
-		time.Sleep(time.Duration(h.draw.Int64N(int64(simInterval))))
+		if h.oneIn(12) {
+			p.pushFailing()
+		}
+		h.pass(time.Duration(h.draw.Int64N(int64(simInterval))))
 	}
 }
 
@@ -129,7 +169,7 @@ func (h *history) wait() {
 	if h.oneIn(4) {
 		limit = 2 * leaseTime
 	}
-	time.Sleep(time.Duration(h.draw.Int64N(int64(limit))))
+	h.pass(time.Duration(h.draw.Int64N(int64(limit))))
 }
 
 func (h *history) changeEndpoint() {
@@ -174,7 +214,7 @@ func (h *history) killOne() {
 }
 
 func (h *history) keepOrWipe(v *volume) {
-	if h.oneIn(2) {
+	if !h.isGentle && h.oneIn(2) {
 		h.idle = append(h.idle, v)
 		return
 	}
@@ -234,8 +274,37 @@ func (v *volume) damage(w *world, draw *rand.Rand) {
 	w.excuseUnsafe(v)
 }
 
-// recover ends all faults, and wants every record to arrive. A dead letter is tried again only by the next weir that
-// adopts it, so all pods are replaced.
+// progressTime allows for leases that expire, and for backlogs that are given back and tried again.
+const progressTime = 5 * time.Minute
+
+// wantProgress ends all faults but the defective records, and wants the other records to arrive.
+func (h *history) wantProgress() {
+	h.setWeather(fine)
+	for _, p := range h.pods {
+		p.thaw()
+	}
+	if len(h.pods) == 0 {
+		h.start()
+	}
+	h.setOutage(false)
+	h.locked(func() {
+		for _, e := range h.endpoints {
+			e.latency = 10 * time.Millisecond
+		}
+	})
+	h.await("the sound records", idlePause+progressTime, func() bool { return h.overdue() == 0 })
+}
+
+// replaceAll leaves the work to one pod without records of its own.
+func (h *history) replaceAll() {
+	for _, p := range slices.Clone(h.pods) {
+		p.stop()
+	}
+	h.start()
+}
+
+// recover wants an idle adopter to get past the defective records. It then repairs the endpoints, which must not bring
+// a dead letter back to life, and finally requeues those.
 func (h *history) recover() {
 	h.setWeather(fine)
 	for _, p := range h.pods {
@@ -244,21 +313,22 @@ func (h *history) recover() {
 	for _, v := range h.idle {
 		h.restart(v)
 	}
-	h.locked(func() {
-		for _, e := range h.endpoints {
-			e.isDown = false
-			e.latency = 10 * time.Millisecond
-		}
-	})
-	time.Sleep(time.Minute) // The delayed requests take effect.
+	h.pass(time.Minute) // The delayed requests take effect.
+	h.replaceAll()
+	h.wantProgress()
+
+	h.pods[0].stop()
 	h.locked(func() {
 		for _, e := range h.endpoints {
 			e.rejects = false
+			e.fails = false
 		}
 	})
-	for _, p := range slices.Clone(h.pods) {
-		p.stop()
-	}
-	h.start()
-	h.settle(2 * time.Minute)
+	last := h.start()
+	h.pass(time.Minute)
+	h.await("the requeued letters", progressTime, func() bool {
+		last.requeueDead()
+		return h.missing() == 0 && len(h.objectNames()) == 0
+	})
+	h.settle(0)
 }

@@ -26,7 +26,10 @@ const (
 	simInterval = 2 * time.Second
 	simStopTime = 9 * time.Second
 	simShards   = 2
-	orderKeys   = 4
+	// Sound records take turns among orderKeys. Two further keys have the defective ones, and those that follow them.
+	orderKeys     = 4
+	keyOfRejected = orderKeys
+	keyOfFailing  = orderKeys + 1
 )
 
 // The sources of a pod. Each sink has one for adopted records after these.
@@ -53,6 +56,7 @@ type pod struct {
 	w       *world
 	volume  *volume
 	engine  *engine.Engine
+	records *opening.Table
 	handoff *Handoff
 	outbox  *tracking.Source
 
@@ -60,19 +64,22 @@ type pod struct {
 	log        logBuffer
 
 	// Guarded by w.mu:
-	keys     [][]byte
-	thawed   chan struct{} // nil unless it is frozen
-	isKilled bool
+	keys                [][]byte
+	thawed              chan struct{} // nil unless it is frozen
+	isKilled, isRefused bool
 	// runningSince is when it started or thawed.
 	runningSince time.Time
 }
 
 // podOptions has what may differ between pods. The zero value is a pod like the others of its world.
 type podOptions struct {
-	volume     *volume
-	keys       [][]byte
-	sinkType   string
-	queueBytes int64
+	volume               *volume
+	keys                 [][]byte
+	sinkType             string
+	destination          string
+	queueBytes, walBytes int64
+	// isRefused makes the endpoints answer 401 to this pod.
+	isRefused bool
 }
 
 type logBuffer struct {
@@ -99,8 +106,10 @@ func (w *world) restart(v *volume) *pod { return w.startWith(podOptions{volume: 
 func (w *world) startWith(o podOptions) *pod {
 	if o.volume == nil {
 		o.volume = &volume{host: fmt.Sprint("pod-", len(w.started)), disk: vfstest.NewDisk()}
+	} else {
+		w.allowRevival() // An adopter may have had the same records meanwhile.
 	}
-	p := &pod{w: w, volume: o.volume, keys: o.keys, runningSince: time.Now()}
+	p := &pod{w: w, volume: o.volume, keys: o.keys, isRefused: o.isRefused, runningSince: time.Now()}
 	log := slog.New(slog.NewTextHandler(&p.log, nil))
 	codec, err := segment.NewCodec(false, o.keys...)
 	w.must(err)
@@ -111,37 +120,41 @@ func (w *world) startWith(o podOptions) *pod {
 	var table *opening.Table
 	p.engine, err = engine.Open(p.volume.disk, engine.Options{
 		WAL: wab.Options{
-			Shards: simShards, SegmentBytes: w.segmentBytes, MaxBytes: 1 << 30, Sources: true, Codec: codec,
+			Shards: simShards, SegmentBytes: w.segmentBytes, MaxBytes: cmp.Or(o.walBytes, 1<<30), Sources: true, Codec: codec,
+			Rand: w.random,
 		},
-		QueueBytes: cmp.Or(o.queueBytes, 1<<30), Thresholds: w.thresholds, Log: log, Unlimited: log,
+		QueueBytes: cmp.Or(o.queueBytes, 1<<30), Thresholds: w.thresholds, Turns: w.turns, Log: log, Unlimited: log,
 		Sinks: func(e *engine.Engine) ([]engine.Sink, error) {
 			table = opening.NewTable(e.Instance(), routes).OnHost(p.volume.host)
 			return p.describeSinks(table), nil
 		},
 	})
 	w.must(err)
+	p.records = table
 	options := Options{
 		Bucket: connection{w, p}, Host: p.volume.host, Interval: simInterval, Engine: p.engine, Records: table,
-		Keys: p.currentKeys, Log: log, Unlimited: log,
+		Keys: p.currentKeys, Log: log, Unlimited: log, Turns: w.turns, Rand: w.random, Window: w.window,
 	}
 	for i, e := range w.endpoints {
 		options.Sinks = append(options.Sinks, Sink{
-			ID: SinkID{Name: e.name, Type: cmp.Or(o.sinkType, "http")}, Delivery: p.engine.Deliveries[i],
-			Sources: []record.Source{ofProducer, ofOutbox}, Adopted: ofFirstAdoption + record.Source(i),
+			ID:       SinkID{Name: e.name, Type: cmp.Or(o.sinkType, "http"), Digest: DigestOf(o.destination)},
+			Delivery: p.engine.Deliveries[i],
+			Sources:  []record.Source{ofProducer, ofOutbox}, Adopted: ofFirstAdoption + record.Source(i),
 		})
 	}
 	p.outbox = p.engine.Track(tracking.Options{Source: ofOutbox})
 	p.handoff = New(options)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		_ = p.engine.Run(ctx) // It fails after a kill.
-		<-p.engine.Done()
-	}()
+	var running sync.WaitGroup
+	w.env.start(&running, func() {
+		w.block(func() {
+			_ = p.engine.Run(ctx) // It fails after a kill.
+			<-p.engine.Done()
+		})
+	})
 	p.stopEngine = func() {
 		cancel()
-		<-ended
+		w.block(running.Wait)
 	}
 	p.handoff.Start()
 	w.started = append(w.started, p)
@@ -156,6 +169,7 @@ func (p *pod) describeSinks(table *opening.Table) (all []engine.Sink) {
 			o := drain.Options{
 				OrderKey: p.w.orderKey, SpillBusyKeys: true, BackoffMax: 5 * time.Second, StopTimeout: 5 * time.Second,
 				BatchRecords: p.w.batchRecords, OpenRecord: table.ForFields(), FirstStored: table.FirstStored(),
+				Jitter: func() float64 { return p.w.jitter(time.Second).Seconds() },
 			}
 			return table.Wrap(endpointSink{e, p}), o, nil
 		}
@@ -179,19 +193,22 @@ func (p *pod) status() *Status { return p.handoff.Status() }
 func (p *pod) push(n int) *pod {
 	for range n {
 		key := len(p.volume.pushed) % orderKeys
-		p.pushOne(key, false)
+		p.pushOne(key, sound)
 	}
 	return p
 }
 
 // pushRejected stores a record that the endpoints reject, for as long as they reject any.
-func (p *pod) pushRejected() { p.pushOne(orderKeys, true) }
+func (p *pod) pushRejected() { p.pushOne(keyOfRejected, rejected) }
 
-func (p *pod) pushOne(key int, isRejected bool) {
+// pushFailing stores a record for which the endpoints answer 500, for as long as they fail for any.
+func (p *pod) pushFailing() { p.pushOne(keyOfFailing, failing) }
+
+func (p *pod) pushOne(key int, d defect) {
 	w := p.w
 	w.mu.Lock()
 	r := &pushed{
-		volume: p.volume, number: len(w.records), key: key, isRejected: isRejected, ackedAt: time.Now(),
+		volume: p.volume, number: len(w.records), key: key, defect: d, ackedAt: time.Now(),
 		fates: make([]fate, len(w.endpoints)),
 	}
 	r.payload = fmt.Sprintf(`{"key":"k%d","n":%d,"text":"confidential %s"}`, key, r.number, w.padding)
@@ -199,27 +216,45 @@ func (p *pod) pushOne(key int, isRejected bool) {
 	w.mu.Unlock()
 	ticket, err := p.engine.Writable()[key%simShards].AppendFrom(ofProducer, w.durability, []byte(r.payload))
 	w.must(err)
-	w.must(ticket.Wait())
+	w.block(func() { err = ticket.Wait() })
+	w.must(err)
 	address, index := ticket.Coordinate(0)
 	w.locked(func() { r.ackedID = record.ComputeID(address, index, []byte(r.payload)) })
 	p.volume.pushed = append(p.volume.pushed, r)
 }
 
-// requeueDead requeues the dead letters of the first sink.
+// requeueDead requeues the dead letters of all sinks.
 func (p *pod) requeueDead() {
-	letters := p.engine.Deliveries[0].Letters
-	var ids []record.ID
-	for letter, err := range letters.InLogOrder(deadletter.Dead) {
-		p.w.must(err)
-		ids = append(ids, letter.ID)
+	w := p.w
+	for i, d := range p.engine.Deliveries {
+		var ids []record.ID
+		for letter, err := range d.Letters.InLogOrder(deadletter.Dead) {
+			if err != nil { // The disk is damaged, so the bucket has the record.
+				continue
+			}
+			ids = append(ids, letter.ID)
+			if p.records.Opener().Restore(&letter.Record) == nil {
+				w.locked(func() { w.records[string(letter.Payload)].fates[i].isRequeued = true })
+			}
+		}
+		if len(ids) == 0 {
+			continue
+		}
+		if _, err := d.Letters.Requeue(context.Background(), ids...); !errors.Is(err, deadletter.ErrNotFound) {
+			w.must(err)
+		}
 	}
-	_, err := letters.Requeue(context.Background(), ids...)
-	p.w.must(err)
+}
+
+// letters counts the letters of the first sink that have one of those kinds.
+func (p *pod) letters(kinds ...deadletter.Kind) int64 {
+	return p.engine.Deliveries[0].Undelivered().Letters(kinds...)
 }
 
 // freeze makes the pod's calls to the bucket and the endpoints wait, whatever their deadlines.
 func (p *pod) freeze() {
 	p.w.note("%s is frozen", p.volume.host)
+	p.w.allowRevival()
 	p.w.locked(func() {
 		if p.thawed == nil {
 			p.thawed = make(chan struct{})
@@ -247,7 +282,7 @@ func (p *pod) awaitThaw() (err error) {
 	var thawed chan struct{}
 	p.w.locked(func() { thawed = p.thawed })
 	if thawed != nil {
-		<-thawed
+		p.w.block(func() { <-thawed })
 	}
 	p.w.locked(func() {
 		if p.isKilled {
@@ -269,7 +304,9 @@ func (p *pod) stop() []Result {
 	results := p.handoff.Stop(ctx)
 	p.w.checkStop(p, results, began)
 	p.w.locked(func() { p.isKilled = true })
-	p.w.must(p.engine.Close())
+	var err error
+	p.w.block(func() { err = p.engine.Close() })
+	p.w.must(err)
 	p.w.remove(p)
 	return results
 }
@@ -277,12 +314,13 @@ func (p *pod) stop() []Result {
 // kill ends the pod as SIGKILL does, and checks the guarantee. It takes no time.
 func (p *pod) kill() {
 	p.w.note("%s is killed", p.volume.host)
+	p.w.allowRevival()
 	p.w.checkKill(p)
 	p.w.locked(func() { p.isKilled = true })
 	p.volume.disk = p.volume.disk.Kill()
 	p.thaw()
 	p.w.remove(p)
-	p.w.background.Go(func() {
+	p.w.env.start(&p.w.background, func() {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		p.handoff.Stop(ctx)
@@ -312,10 +350,12 @@ func (s endpointSink) Deliver(_ context.Context, b sinks.Batch) []sinks.Outcome 
 	w.mu.Lock()
 	latency := s.endpoint.latency
 	outcomes := unreachable
-	if !s.endpoint.isDown {
+	if s.pod.isRefused {
+		outcomes = sinks.Same(len(b.Records), sinks.Outcome{Verdict: sinks.Hold, Status: 401, Reason: "wrong token"})
+	} else if !s.endpoint.isDown {
 		outcomes = w.receiveLocked(s.endpoint, b)
 	}
 	w.mu.Unlock()
-	time.Sleep(latency)
+	w.pass(latency)
 	return outcomes
 }

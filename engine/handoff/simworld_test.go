@@ -2,6 +2,8 @@ package handoff
 
 import (
 	"bytes"
+	"context"
+	"encoding/binary"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -9,10 +11,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/weir-agent/weir/internal/delivery/threshold"
+	"github.com/weir-agent/weir/internal/test/turntest"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -22,9 +24,10 @@ import (
 
 // world is a fleet, its bucket and its endpoints.
 type world struct {
-	t      *testing.T
-	random *rand.Rand // guarded by mu
-	began  time.Time
+	env
+	t     *testing.T
+	luck  *rand.Rand // guarded by mu
+	began time.Time
 
 	// These may be set before the first pod starts.
 	endpoints    []*endpoint
@@ -35,6 +38,7 @@ type world struct {
 	padding      string
 	segmentBytes int64
 	durability   record.Durability
+	window       int
 
 	pods, started []*pod
 	background    sync.WaitGroup
@@ -43,18 +47,22 @@ type world struct {
 	bucket  simBucket
 	records map[string]*pushed // by payload
 	// givesUp is set by a test that discards records on purpose.
-	givesUp    bool
+	givesUp bool
+	// mayRevive is set once something has happened that may keep the death of a record from reaching the next weir.
+	mayRevive  bool
 	duplicates int
-	diary      strings.Builder
+	// trace has the diary, each request to the bucket and each answer of an endpoint.
+	diary, trace strings.Builder
 }
 
 // endpoint is the destination of the sinks with one name. Its fields are guarded by world.mu.
 type endpoint struct {
-	name    string
-	index   int
-	isDown  bool
-	rejects bool
-	latency time.Duration
+	name   string
+	index  int
+	isDown bool
+	// rejects and fails make it answer 400 and 500 for the records with that defect.
+	rejects, fails bool
+	latency        time.Duration
 	// newest has the highest number that has arrived for each volume's order keys.
 	newest      map[stream]int
 	lastArrival time.Time
@@ -70,7 +78,7 @@ type pushed struct {
 	volume      *volume
 	number, key int
 	payload     string
-	isRejected  bool
+	defect      defect
 	ackedAt     time.Time
 	ackedID     record.ID
 	fates       []fate
@@ -78,7 +86,18 @@ type pushed struct {
 	isOnDamagedDisk bool
 }
 
+// defect says what is wrong with a record.
+type defect uint8
+
+const (
+	sound defect = iota
+	rejected
+	failing
+)
+
 type fate struct {
+	// isRequeued is set once an operator has requeued its dead letter, and so has given up its order.
+	isRequeued bool
 	isAccepted bool
 	acceptedID record.ID
 	// objects counts those that have it now.
@@ -91,12 +110,32 @@ func (f *fate) isSafe() bool { return f.isAccepted || f.objects > 0 }
 
 var testKeys = [][]byte{bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)}
 
-// simulate runs a history in a world with one endpoint.
+// seededReader is a source of random bytes that is safe for concurrent use.
+type seededReader struct {
+	mu     sync.Mutex
+	source *rand.ChaCha8
+}
+
+func (r *seededReader) Read(b []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.source.Read(b)
+}
+
+// simulate runs a history in a world with one endpoint. Go chooses the order of the goroutines.
 func simulate(t *testing.T, seed uint64, history func(*world)) {
+	simulateInOrder(t, seed, turntest.GoChooses, history)
+}
+
+// simulateInOrder needs a history that waits only through the world's env.
+func simulateInOrder(t *testing.T, seed uint64, order int, history func(*world)) {
 	var w *world
-	synctest.Test(t, func(t *testing.T) {
+	turntest.InDrawnOrder(t, seed, order, func(t *testing.T) {
+		var key [32]byte
+		binary.LittleEndian.PutUint64(key[:], seed)
 		w = &world{
-			t: t, random: rand.New(rand.NewPCG(seed, 1)),
+			env: env{turns: turntest.Of(t).Turns(), random: &seededReader{source: rand.NewChaCha8(key)}},
+			t:   t, luck: rand.New(rand.NewPCG(seed, 1)),
 			began: time.Now(), records: map[string]*pushed{},
 			orderKey: "{.key}", segmentBytes: 64 << 10, durability: record.Durable,
 			bucket: simBucket{
@@ -119,8 +158,8 @@ func (w *world) close() {
 	for _, p := range slices.Clone(w.pods) {
 		p.kill()
 	}
-	w.background.Wait()
-	time.Sleep(time.Minute) // The requests of the dead pods end.
+	w.block(w.background.Wait)
+	w.pass(time.Minute) // The requests of the dead pods end.
 	if !w.t.Failed() {
 		return
 	}
@@ -132,6 +171,9 @@ func (w *world) close() {
 		w.t.Logf("%s:\n%s", p.volume.host, strings.Join(lines, "\n"))
 	}
 }
+
+// pass lets time pass.
+func (w *world) pass(d time.Duration) { w.sleep(context.Background(), d) }
 
 func (w *world) addEndpoint() {
 	n := len(w.endpoints)
@@ -154,8 +196,19 @@ func (w *world) locked(f func()) {
 }
 
 func (w *world) note(format string, args ...any) {
-	w.locked(func() { fmt.Fprintf(&w.diary, "%v: %s\n", time.Since(w.began), fmt.Sprintf(format, args...)) })
+	w.locked(func() {
+		fmt.Fprintf(&w.diary, "%v: %s\n", time.Since(w.began), fmt.Sprintf(format, args...))
+		w.traceLocked(format, args...)
+	})
 }
+
+func (w *world) traceLocked(format string, args ...any) {
+	if w.turns != nil {
+		fmt.Fprintf(&w.trace, "%v: %s\n", time.Since(w.began), fmt.Sprintf(format, args...))
+	}
+}
+
+func (w *world) allowRevival() { w.locked(func() { w.mayRevive = true }) }
 
 func (w *world) remove(p *pod) {
 	w.pods = slices.DeleteFunc(w.pods, func(other *pod) bool { return other == p })
@@ -177,12 +230,14 @@ func (w *world) setWeather(next weather) {
 			w.bucket.fineSince = time.Now()
 		}
 		w.bucket.weather = next
+		w.mayRevive = w.mayRevive || next != fine
 	})
 }
 
+// objectNames leaves out the objects with which the pods test the bucket.
 func (w *world) objectNames() (names []string) {
 	w.locked(func() { names = slices.Sorted(maps.Keys(w.bucket.objects)) })
-	return names
+	return slices.DeleteFunc(names, func(name string) bool { return isProbe(Entry{Name: name}) })
 }
 
 func (w *world) endpointOf(object string) *endpoint {
@@ -195,7 +250,7 @@ func (w *world) endpointOf(object string) *endpoint {
 func (w *world) noteUploadLocked(path string, data []byte) (records []*pushed) {
 	_, text, _ := strings.Cut(path, "/")
 	name, _ := parseObjectName(text)
-	decoded, err := (&codec{keys: func() [][]byte { return testKeys }}).decode(data, name.records)
+	decoded, _, err := (&codec{keys: func() [][]byte { return testKeys }}).decode(data, name.records)
 	if err != nil {
 		w.t.Errorf("the object %s cannot be read: %v", path, err)
 	}
@@ -243,7 +298,12 @@ func (w *world) receiveLocked(e *endpoint, b sinks.Batch) (outcomes []sinks.Outc
 	for i := range b.Records {
 		got := &b.Records[i]
 		r := w.records[string(got.Payload)]
-		if r != nil && r.isRejected && e.rejects {
+		w.traceLocked("%s gets %s", e.name, got.ID)
+		if r != nil && r.defect == failing && e.fails {
+			outcomes = append(outcomes, sinks.Outcome{Verdict: sinks.Retry, Status: 500, Reason: "broken"})
+			continue
+		}
+		if r != nil && r.defect == rejected && e.rejects {
 			outcomes = append(outcomes, sinks.Outcome{Verdict: sinks.Reject, Isolated: true, Status: 400, Reason: "invalid"})
 			continue
 		}
@@ -274,9 +334,11 @@ func (w *world) receiveLocked(e *endpoint, b sinks.Batch) (outcomes []sinks.Outc
 	return outcomes
 }
 
-// checkOrderLocked wants the first arrivals of each order key in the order of their acks.
+// checkOrderLocked wants the first arrivals of each order key in the order of their acks. A dead letter that comes
+// back to life breaks that order.
 func (w *world) checkOrderLocked(e *endpoint, r *pushed) {
-	if w.orderKey == "" || r.isRejected || r.volume.isDisordered {
+	mayBeLate := r.defect != sound && (r.fates[e.index].isRequeued || w.mayRevive)
+	if w.orderKey == "" || mayBeLate || r.volume.isDisordered {
 		return
 	}
 	s := stream{r.volume, r.key}
@@ -352,10 +414,25 @@ func (w *world) missing() (n int) {
 	return n
 }
 
+// overdue counts the deliveries that no defective record may delay, of the records that the bucket or a pod has.
+func (w *world) overdue() (n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, r := range w.records {
+		isOnAPod := slices.ContainsFunc(w.pods, func(p *pod) bool { return p.volume == r.volume })
+		for _, f := range r.fates {
+			if r.key < orderKeys && !f.isAccepted && (f.objects > 0 || isOnAPod && !f.isExcused) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
 // await returns once done is true, and fails the test if that takes longer than limit.
 func (w *world) await(what string, limit time.Duration, done func() bool) {
 	w.t.Helper()
-	for deadline := time.Now().Add(limit); !done(); time.Sleep(time.Second / 4) {
+	for deadline := time.Now().Add(limit); !done(); w.pass(time.Second / 4) {
 		if time.Now().After(deadline) {
 			w.t.Fatalf("still waiting for %s after %v: %d deliveries are missing, and the bucket has %q", what, limit,
 				w.missing(), w.objectNames())

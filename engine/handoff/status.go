@@ -16,14 +16,11 @@ func (h *Handoff) Status() *Status {
 		st.Failure = oneLine(err)
 		st.FailingSince = &since
 	}
-	var sinks []SinkID
-	for _, s := range h.sinks {
-		sinks = append(sinks, s.id)
-	}
+	sinks := h.sinkIDs()
 	// A backlog moves from the directory to an adopter and back, so the directory is asked before and after.
 	var before Status
 	h.directory.describe(&before, sinks)
-	st.Busy = before.Busy
+	st.Busy = before.Busy || !h.probe.hasResult.Load()
 	for _, s := range h.sinks {
 		adopted := s.adopter.describe(st)
 		s.copier.describe(st, adopted)
@@ -51,16 +48,22 @@ func (d *directory) describe(st *Status, sinks []SinkID) {
 	slices.Sort(st.OwnBacklogs)
 	var lastRefused backlogName
 	for name, s := range d.backlogs {
-		if s.isEmpty {
-			st.Busy = st.Busy || d.isOfferedLocked(name, s)
+		hasSink := slices.ContainsFunc(sinks, s.isFor)
+		isAboutToBeTaken := d.needsInspectionLocked(name, s) || hasSink && d.isOfferedLocked(name, s)
+		mayBeVoid := s.leaseTag == "" && d.needsInspectionLocked(name, s) && s.refused.count == 0
+		if mayBeVoid || s.isFree() && !s.emptySince.IsZero() {
+			st.Busy = st.Busy || s.inspectAt.IsZero() || d.roles[name] == adopts || hasSink && d.isOfferedLocked(name, s)
 			continue
 		}
 		b := BacklogStatus{Name: string(name), Sink: s.sink.Name, SinkType: s.sink.Type}
-		hasSink := slices.Contains(sinks, s.sink)
-		b.State = d.stateLocked(name, s, hasSink)
+		b.State = d.stateLocked(name, s, sinks)
+		if b.State != BacklogHeld {
+			b.Records = s.records
+		}
 		switch b.State {
 		case BacklogAdopted:
 			st.AdoptedBacklogs++
+			st.RecordsInAdoptedBacklogs += b.Records
 		case BacklogHeld:
 			mayBeAbandoned := hasSink && !s.isRenewed
 			st.Busy = st.Busy || mayBeAbandoned
@@ -68,9 +71,10 @@ func (d *directory) describe(st *Status, sinks []SinkID) {
 			b.UnclaimedSeconds = time.Since(s.freeSince).Seconds()
 			st.UnclaimedBacklogs++
 			st.UnclaimedAgeSeconds = max(st.UnclaimedAgeSeconds, b.UnclaimedSeconds)
-			st.Busy = st.Busy || hasSink && d.isOfferedLocked(name, s)
+			st.RecordsInUnclaimedBacklogs += b.Records
+			st.Busy = st.Busy || isAboutToBeTaken || b.State == BacklogGivenBack
 		}
-		if b.State == BacklogNoSink {
+		if b.State == BacklogNoSink || b.State == BacklogOtherDestination {
 			st.BacklogsWithoutSink++
 		}
 		st.RefusedObjects += s.refused.count
@@ -86,14 +90,18 @@ func (d *directory) describe(st *Status, sinks []SinkID) {
 	st.Backlogs = st.Backlogs[:min(len(st.Backlogs), MaxListedBacklogs)]
 }
 
-func (d *directory) stateLocked(name backlogName, s *sighting, hasSink bool) string {
+func (d *directory) stateLocked(name backlogName, s *sighting, sinks []SinkID) string {
 	switch {
 	case d.roles[name] == adopts:
 		return BacklogAdopted
 	case s.freeSince.IsZero():
 		return BacklogHeld
-	case !hasSink:
+	case !slices.ContainsFunc(sinks, s.sink.hasNameAndTypeOf):
 		return BacklogNoSink
+	case !slices.ContainsFunc(sinks, s.isFor):
+		return BacklogOtherDestination
+	case s.parted == sinkFailed || s.parted == stalled:
+		return BacklogGivenBack
 	case s.refused.count > 0:
 		return BacklogRefused
 	}
@@ -103,7 +111,8 @@ func (d *directory) stateLocked(name backlogName, s *sighting, hasSink bool) str
 // compareBacklogs puts those first that need an operator.
 func compareBacklogs(a, b BacklogStatus) int {
 	states := []string{
-		BacklogRefused, BacklogNoSink, BacklogUnclaimed, BacklogAdopted, BacklogHeld,
+		BacklogRefused, BacklogOtherDestination, BacklogNoSink, BacklogGivenBack, BacklogUnclaimed,
+		BacklogAdopted, BacklogHeld,
 	}
 	byState := cmp.Compare(slices.Index(states, a.State), slices.Index(states, b.State))
 	return cmp.Or(byState, cmp.Compare(a.Name, b.Name))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/engine/account"
+	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/internal/storage/segfile"
 	"github.com/weir-agent/weir/internal/storage/tally"
@@ -33,7 +34,7 @@ type round []*ownObject
 func (r round) isFull() bool {
 	bytes := 0
 	for _, o := range r {
-		bytes += len(o.body)
+		bytes += len(o.upload.body)
 	}
 	return len(r) >= parallelRequests || bytes >= roundBytes
 }
@@ -46,7 +47,7 @@ func (r round) isFull() bool {
 // gap: it cannot know whether the owner will return with the earlier record, or never.
 func (c *copier) prepareUploads() (next round) {
 	for _, o := range c.objects {
-		if !o.isStored() && o.replaces != nil {
+		if o.needsUpload() && o.replaces != nil {
 			o.replaces.replacedInLook = c.looks
 		}
 	}
@@ -64,8 +65,7 @@ func (c *copier) prepareUploads() (next round) {
 		c.firstShard = next[len(next)-1].name.shard + 1
 	}
 	for _, o := range c.objects {
-		isPending := !o.isStored() && o.replaces != nil && len(o.claim) > 0
-		if isPending {
+		if o.needsUpload() && o.replaces != nil {
 			next = append(next, o)
 		}
 	}
@@ -88,7 +88,7 @@ func (c *copier) prepareUploads() (next round) {
 func (c *copier) queuedCopies() [][]*ownObject {
 	queues := make([][]*ownObject, len(c.shards))
 	for _, o := range c.objects {
-		if !o.isStored() && o.replaces == nil && len(o.claim) > 0 {
+		if o.needsUpload() && o.replaces == nil {
 			queues[o.name.shard] = append(queues[o.name.shard], o)
 		}
 	}
@@ -180,24 +180,31 @@ func firstGap(waiting, covered tally.Ranges, due wab.Range) (wab.Range, bool) {
 
 // needsReplacement reports whether the waiting records of an object should go into a new one.
 func (c *copier) needsReplacement(o *ownObject, keyID uint32) bool {
-	if !o.isStored() || len(o.claim) == 0 || o.replacedInLook == c.looks {
+	if !o.isCopy() || o.replacedInLook == c.looks {
 		return false
 	}
 	if o.backlog != c.current || o.keyID != keyID {
 		return true
 	}
-	if o.isUnverified {
-		// A letter may have come from another sink after the object was written, so the object may lack it.
+	if o.state == listed {
+		// The object may lack a letter that has come from another directory, or have another mark for it.
 		hasLetters := c.waiting.HasLetters(o.name.shard, o.name.positions())
 		hasBegun := !slices.Equal(o.claim, tally.Ranges{o.name.positions()})
 		return hasLetters || hasBegun && c.goal != keepUp
 	}
-	if !o.hasFinished || c.goal != keepUp {
-		return o.hasFinished
+	v := &c.views[o.name.shard]
+	deadDiffer, parkedDiffer := o.outdatedMarks(v)
+	if c.goal != keepUp {
+		return o.hasFinished() || deadDiffer || parkedDiffer
 	}
-	// The log is about to finish the rest, but a letter may stay for long, and would bring back its neighbors.
-	hasOnlyLetters := !slices.ContainsFunc(o.claim, c.views[o.name.shard].InLog.Overlaps)
-	return hasOnlyLetters && time.Since(o.createdAt) >= shrinkPause
+	age := time.Since(o.createdAt)
+	if deadDiffer { // Until that is stored, a crash would bring a dead letter back to life.
+		return age >= c.interval
+	}
+	// The log is about to finish the rest. But a letter may stay for long, and an adopter would then send the object's
+	// delivered records again.
+	hasOnlyLetters := !slices.ContainsFunc(o.claim, v.InLog.Overlaps)
+	return age >= shrinkPause && (parkedDiffer || hasOnlyLetters && o.hasFinished())
 }
 
 // replace makes an object of the first records that old still claims, or returns nil if there are none to be read.
@@ -207,7 +214,7 @@ func (c *copier) replace(old *ownObject) *ownObject {
 	rest := wab.Range{From: old.claim[0].From, To: old.claim[len(old.claim)-1].To}
 	part, records := c.read(shard, rest)
 	if len(records) == 0 {
-		old.claim = old.claim.Without(part.Seen) // Those positions have the records of other sinks.
+		old.release(part.Seen) // Those positions have the records of other sinks.
 		return nil
 	}
 	o := c.addObject(shard, part, records)
@@ -244,13 +251,30 @@ func (c *copier) addObject(shard int, part account.Part, records []uplink.Record
 	first := part.Seen[0].From
 	name := objectName{
 		shard: shard, segment: first.Segment, first: first.Index, last: part.Seen[len(part.Seen)-1].To.Index - 1,
-		run: runOf(part.Records), records: len(records), token: newToken(),
+		run: runOf(part.Records), records: len(records), token: c.token(),
 	}
-	body := c.codec.encode(records)
 	o := &ownObject{
-		backlog: c.currentBacklog(), name: name, claim: part.Seen, body: body, keyID: keyIDOf(body),
+		backlog: c.currentBacklog(), name: name, claim: part.Seen, positions: part.Seen.Count(),
 		createdAt: c.marks.latest().at,
 	}
+	marks := letterMarks{}
+	for i := 0; i < len(records) && len(part.Letters) > 0; i++ {
+		r := &part.Records[i]
+		letter := part.Letters[r.ID]
+		if letter == nil {
+			continue
+		}
+		marks[i] = markOf(letter)
+		at := tally.Run(wab.Position{Segment: first.Segment, Index: r.Index}, 1)
+		if marks[i].Fate == tracking.Rejected {
+			o.dead.Add(at)
+		} else {
+			o.parked.Add(at)
+		}
+	}
+	body := c.codec.encode(records, marks)
+	o.keyID = keyIDOf(body)
+	o.upload = &upload{client: c.client, path: o.backlog.name.path(name), body: body}
 	c.objects = append(c.objects, o)
 	return o
 }

@@ -10,4 +10,6 @@ type Options struct {
 	PathStyle                bool
 	// Prefix is empty, or ends with a slash.
 	Prefix string
+	// Encryption, KMSKey and CAFile are as in package s3sink.
+	Encryption, KMSKey, CAFile string
 }

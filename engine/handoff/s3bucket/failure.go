@@ -12,6 +12,7 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"github.com/weir-agent/weir/engine/handoff"
 	"github.com/weir-agent/weir/internal/system/s3client"
 	"github.com/weir-agent/weir/sinks"
 )
@@ -24,6 +25,13 @@ type failure struct {
 }
 
 func (f *failure) Error() string { return f.text }
+
+// Is lets a refusal for want of a right count as handoff.ErrDenied. So does that of an archived object.
+func (f *failure) Is(target error) bool {
+	return target == handoff.ErrDenied && (f.code == "AccessDenied" || f.code == "InvalidObjectState")
+}
+
+func (f *failure) isSkewed() bool { return f.code == "RequestTimeTooSkewed" }
 
 func (f *failure) isMissingObject() bool {
 	return f.status == http.StatusNotFound && f.code != "NoSuchBucket"

@@ -184,7 +184,7 @@ func TestALeasesAgeIsByTheServersClock(t *testing.T) {
 			"<LastModified>2000-01-01T00:00:00.000Z</LastModified></Contents></ListBucketResult>")
 	})
 	entries, _ := listAll(t, b, "")
-	if want := []handoff.Entry{{Name: "a+b", Age: 7 * time.Second}}; !slices.Equal(entries, want) {
+	if want := []handoff.Entry{{Name: "a+b", Tag: entries[0].Tag, Age: 7 * time.Second}}; !slices.Equal(entries, want) {
 		t.Errorf("got %+v, want %+v", entries, want)
 	}
 }

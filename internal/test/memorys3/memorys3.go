@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -61,11 +62,13 @@ func Start(o Options) *Server {
 	return s
 }
 
-// Names returns the names of all objects, sorted.
+// Names returns the names of all objects, sorted. It leaves out those with which a weir tests the bucket, because one
+// may be left by a weir that was killed at its start.
 func (s *Server) Names() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.objects))
+	isTest := func(name string) bool { return strings.HasPrefix(path.Base(name), "weir-test.") }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.objects)), isTest)
 }
 
 // Puts returns the number of PUT requests so far.

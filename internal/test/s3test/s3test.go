@@ -1,6 +1,6 @@
 // Package s3test is for weir's own tests; programs use package sinktest instead. It runs real S3
-// servers. It uses versitygw, which stores objects as files, verifies signatures, and can be killed
-// and restarted.
+// servers. The usual one is versitygw, which stores objects as files, verifies signatures, and can be
+// killed and restarted.
 package s3test
 
 import (
@@ -36,7 +36,7 @@ const (
 	Region    = "eu-test-1"
 )
 
-// Server is one versitygw.
+// Server is one versitygw or MinIO.
 type Server struct {
 	sinktest.Process
 	// Address is the server's host:port. It is stable across restarts.
@@ -120,6 +120,9 @@ type Object struct {
 // while overwriting an object.
 var tempName = regexp.MustCompile(`(^|/)\.[^/]+\.sgwtmp\.[0-9]+$`)
 
+// probeName matches the object with which a hand-off tests its bucket, which may vanish at any time.
+var probeName = regexp.MustCompile(`(^|/)weir-test\.[^/]+\.lease$`)
+
 // Objects returns all objects in a bucket, decompressed and sorted by name.
 func (s *Server) Objects(bucket string) []Object {
 	s.t.Helper()
@@ -131,7 +134,7 @@ func (s *Server) Objects(bucket string) []Object {
 			s.t.Fatal(err)
 		}
 		for _, found := range page.Contents {
-			if tempName.MatchString(*found.Key) {
+			if tempName.MatchString(*found.Key) || probeName.MatchString(*found.Key) {
 				continue
 			}
 			all[*found.Key] = s.object(s.t.Context(), client, bucket, *found.Key)

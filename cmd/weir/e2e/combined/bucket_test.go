@@ -40,7 +40,7 @@ func (h *history) wantMissingInBucket(because string) {
 	for _, d := range h.model.sinks() {
 		copies := 0
 		for _, name := range h.bucket.Names() {
-			if strings.HasPrefix(name, "site/"+d.name+"-http.") && !strings.HasSuffix(name, ".lease") {
+			if strings.HasPrefix(name, "site/"+d.name+"-httpx") && !strings.HasSuffix(name, ".lease") {
 				n, _ := strconv.Atoi(strings.Split(path.Base(name), "-")[countField])
 				copies += n
 			}

@@ -226,7 +226,7 @@ func newSidecar(t *testing.T, img *image) *pod {
 	}
 	p.env = []string{
 		"AWS_EC2_METADATA_DISABLED=true", "AWS_ACCESS_KEY_ID=" + s3test.AccessKey,
-		"AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey,
+		"AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey, "BACKLOG_KEY=" + strings.Repeat("5a", 32),
 	}
 	return p
 }

@@ -3,6 +3,8 @@
 package fleet
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -44,11 +46,14 @@ type deployment struct {
 	order []string
 	// ids has the latest id of each of them.
 	ids map[string]string
+	// others has the URLs of the sinks after the first, by their names.
+	others map[string]string
 }
 
 func newDeployment(t *testing.T, bucketURL string, env ...string) *deployment {
 	d := &deployment{t: t, bucketURL: bucketURL, env: append(memorys3.Environment(), env...), isDown: true}
 	d.ids = map[string]string{}
+	d.others = map[string]string{}
 	d.endpoint = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		d.mu.Lock()
@@ -57,8 +62,8 @@ func newDeployment(t *testing.T, bucketURL string, env ...string) *deployment {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		if string(body) == "bad" {
-			w.WriteHeader(http.StatusBadRequest)
+		if status := map[string]int{"bad": 400, "failing": 500}[string(body)]; status != 0 {
+			w.WriteHeader(status)
 			return
 		}
 		id := strings.Trim(r.Header.Get("Idempotency-Key"), `"`)
@@ -104,12 +109,14 @@ func (d *deployment) config(sinks ...string) string {
 	text := "fail_if_undelivered = true\ndeliver_before_exit = '1ms'\nshutdown_timeout = '3s'\n[admin]\nlisten = ''\n" +
 		"[wab]\nsegment_bytes = '1MiB'\n[drain]\nbackoff_max = '200ms'\nnever_overtake = true\n" +
 		fmt.Sprintf("[handoff]\nurl = %q\ninterval = '100ms'\n", d.bucketURL)
-	url := d.endpoint.URL
-	for _, name := range sinks {
+	for i, name := range sinks {
+		if i > 0 && d.others[name] == "" {
+			other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+			d.t.Cleanup(other.Close)
+			d.others[name] = other.URL
+		}
+		url := cmp.Or(d.others[name], d.endpoint.URL)
 		text += fmt.Sprintf("[[sink]]\nname = %q\ntype = 'http'\n[sink.http]\nurl = %q\n", name, url)
-		other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-		d.t.Cleanup(other.Close)
-		url = other.URL
 	}
 	return text
 }
@@ -207,14 +214,14 @@ func TestAJobSaysWhatToDoAboutARecordThatKeepsFailing(t *testing.T) {
 	d, bucket := newDeploymentInMemory(t)
 	d.setDown(false)
 	config := strings.Replace(d.config("api"), "never_overtake = true\n", "", 1)
-	owner := d.newPod(config).push("bad")
-	owner.Await("the dead letter", func() bool {
+	owner := d.newPod(config).push("failing")
+	owner.Await("the parked record", func() bool {
 		var st admin.Status
-		owner.push("good") // a record dies only while others are accepted
-		return owner.call("/api/v1/status", &st) == nil && st.Sinks[0].Balance.Dead == 1
+		owner.push("good") // a record is parked only while others are accepted
+		return owner.call("/api/v1/status", &st) == nil && st.Sinks[0].Balance.Parked == 1
 	})
-	owner.want(1, "except 1 dead letter", "drain wait")
-	found, err := owner.command("where", "--json", "--text", "bad").Output()
+	owner.want(1, "except 1 parked record", "drain wait")
+	found, err := owner.command("where", "--json", "--text", "failing").Output()
 	var own struct{ ID string }
 	if err != nil || json.Unmarshal(found, &own) != nil {
 		t.Fatalf("weir where: %v: %s", err, found)
@@ -249,7 +256,97 @@ func TestAWaitNamesABacklogThatItCannotAdopt(t *testing.T) {
 	const except = "except 1 backlog in the bucket that this weir cannot adopt"
 	p.want(0, except, "drain wait")
 	p.want(1, except, "drain wait --strict")
-	p.want(0, "s3://bucket/fleet/old-http.", "erase --yes")
+	p.want(0, "s3://bucket/fleet/old-httpx", "erase --yes")
+}
+
+func TestABacklogForAnotherDestinationIsAdoptedOnlyOnPurpose(t *testing.T) {
+	t.Parallel()
+	d, bucket := newDeploymentInMemory(t)
+	at := func(path string) string {
+		return strings.Replace(d.config("api"), d.endpoint.URL, d.endpoint.URL+path, 1)
+	}
+	owner := d.newPod(at("/first")).push("a")
+	owner.awaitCopies()
+	weirtest.WriteFile(t, filepath.Join(owner.dir, "weir.toml"), at("/second"))
+	owner.want(0, "", "reload")
+	owner.wantStop(0, "records_handed_off=1")
+
+	d.setDown(false)
+	p := d.newPod(at("/first"))
+	p.want(1, "1 backlog in the bucket that this weir cannot adopt", "drain wait --strict")
+	d.wantDelivered("")
+	p.want(1, "has no backlog", "drain adopt api")
+	var st admin.Status
+	if err := p.call("/api/v1/status", &st); err != nil || len(st.Conditions) != 1 {
+		t.Fatalf("the conditions are %+v: %v", st.Conditions, err)
+	}
+	_, command, _ := strings.Cut(st.Conditions[0].Remedy, ": weir ")
+	p.want(0, "adopting 1 backlog", command)
+	p.want(0, "everything is delivered\n", "drain wait --strict")
+	d.wantDelivered("a")
+	wantEmpty(t, bucket)
+}
+
+// newDeploymentThatDenies returns a deployment whose bucket denies the requests with the method in denied.
+func newDeploymentThatDenies(t *testing.T, denied *atomic.Value) (*deployment, *memorys3.Server) {
+	bucket := memorys3.Start(memorys3.Options{})
+	t.Cleanup(bucket.Close)
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if denied.Load() == r.Method {
+			http.Error(w, "<Error><Code>AccessDenied</Code></Error>", http.StatusForbidden)
+		} else {
+			bucket.Config.Handler.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(front.Close)
+	return newDeployment(t, front.URL+"/"+memorys3.Bucket+"/fleet"), bucket
+}
+
+func TestABucketThatCannotBeWrittenShowsBeforeAnOutage(t *testing.T) {
+	t.Parallel()
+	var denied atomic.Value
+	denied.Store(http.MethodPut)
+	d, _ := newDeploymentThatDenies(t, &denied)
+	d.setDown(false)
+	p := d.newPod(d.config("api"))
+	p.awaitHandoff("the failure", func(h *handoff.Status) bool { return h.Failure != "" })
+	p.want(0, "which needs s3:PutObject", "status")
+	p.want(1, "which needs s3:PutObject", "sink test")
+	denied.Store("")
+	p.want(0, "claimed and deleted", "sink try")
+}
+
+func TestADropFailsWhileTheBucketKeepsTheRecord(t *testing.T) {
+	t.Parallel()
+	var denied atomic.Value
+	d, bucket := newDeploymentThatDenies(t, &denied)
+	d.setDown(false)
+	config := strings.Replace(d.config("api"), "never_overtake = true\n", "", 1)
+	p := d.newPod(config).push("bad", "bad", "bad")
+	p.Await("the dead letters", func() bool {
+		var st admin.Status
+		p.push("good") // a record dies only while others are accepted
+		return p.call("/api/v1/status", &st) == nil && st.Sinks[0].Balance.Dead == 3
+	})
+	p.wantStop(0, "records_handed_off=3")
+	p.want(1, "start weir on this data directory", "deadletter drop --yes "+p.firstLetter())
+
+	p.start(config)
+	p.want(1, "except 2 dead letters", "drain wait")
+	denied.Store(http.MethodDelete)
+	p.want(1, "bucket may still have the dropped records", "deadletter drop --yes "+p.firstLetter())
+	denied.Store("")
+	p.want(0, "no other weir will deliver it", "deadletter drop --yes "+p.firstLetter())
+	wantEmpty(t, bucket)
+}
+
+func (p *handoffPod) firstLetter() string {
+	out, err := p.command("deadletter", "list", "--json").Output()
+	var letter struct{ ID string }
+	if err != nil || json.NewDecoder(bytes.NewReader(out)).Decode(&letter) != nil {
+		p.d.t.Fatalf("weir deadletter list: %v: %s", err, out)
+	}
+	return letter.ID
 }
 
 func TestAStopWithoutTheBucketFails(t *testing.T) {
@@ -257,7 +354,7 @@ func TestAStopWithoutTheBucketFails(t *testing.T) {
 	d, bucket := newDeploymentInMemory(t)
 	bucket.Close()
 	p := d.newPod(d.config("api"))
-	p.want(1, "the backlogs in the bucket (list the bucket: ", "drain wait --timeout 1s")
+	p.want(1, "the backlogs in the bucket (", "drain wait --timeout 1s")
 	p.want(1, "bucket may still hold delivered or dropped records", "erase --yes")
 	p.push("a").wantStop(1, "the hand-off is incomplete", "records_not_copied=1", "records_handed_off=0")
 

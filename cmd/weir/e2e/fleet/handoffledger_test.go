@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+
 	weir "github.com/weir-agent/weir/clients/go"
 	"github.com/weir-agent/weir/cmd/weir/e2e/internal/weirtest"
 	"github.com/weir-agent/weir/internal/test/ledger"
@@ -20,7 +23,15 @@ import (
 // ack, unless the status had not shown it as copied before a SIGKILL.
 func TestLedgerOfTheHandoff(t *testing.T) {
 	t.Parallel()
-	server := s3test.Start(t)
+	for kind, start := range s3test.Kinds() {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			checkLedgerOfTheHandoff(t, start(t))
+		})
+	}
+}
+
+func checkLedgerOfTheHandoff(t *testing.T, server *s3test.Server) {
 	server.MakeBucket("backlogs")
 	d := newDeployment(t, server.URL()+"/backlogs/fleet?region="+s3test.Region, "KEY="+strings.Repeat("5a", 32),
 		"WEIR_WAB_KEY_ENV=KEY", "AWS_ACCESS_KEY_ID="+s3test.AccessKey, "AWS_SECRET_ACCESS_KEY="+s3test.SecretKey)
@@ -96,4 +107,29 @@ func TestLedgerOfTheHandoff(t *testing.T) {
 			t.Errorf("the records of the pod that began with %s arrived out of order", names[0])
 		}
 	}
+}
+
+func TestAnErasureFailsWhileTheBucketKeepsOldVersions(t *testing.T) {
+	t.Parallel()
+	server := s3test.StartMinIO(t)
+	server.MakeBucket("backlogs")
+	_, err := server.Client().PutBucketVersioning(t.Context(), &s3.PutBucketVersioningInput{
+		Bucket:                  new("backlogs"),
+		VersioningConfiguration: &types.VersioningConfiguration{Status: types.BucketVersioningStatusEnabled},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := newDeployment(t, server.URL()+"/backlogs/fleet?region="+s3test.Region,
+		"AWS_ACCESS_KEY_ID="+s3test.AccessKey, "AWS_SECRET_ACCESS_KEY="+s3test.SecretKey)
+	p := d.newPod(d.config("api"))
+	p.want(0, "erased", "erase --yes")
+	p.push("a").awaitCopies()
+	d.setDown(false)
+	p.want(0, "everything is delivered\n", "drain wait --strict")
+	p.want(1, "because it keeps old versions", "erase --yes")
+
+	// The server still lists the emptied folder.
+	p.wantStop(0)
+	d.newPod(d.config("renamed")).want(0, "everything is delivered\n", "drain wait --strict")
 }

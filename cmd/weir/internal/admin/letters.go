@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/weir-agent/weir/cmd/internal/httpadmin"
 	"github.com/weir-agent/weir/cmd/weir/internal/original"
@@ -358,7 +359,14 @@ func (o Options) letterRoutes(mux *http.ServeMux, lister *letterLister) {
 			change.requeues = lister.requeues
 			opener := o.opener()
 			defer lister.hurry()
-			httpadmin.JSON(w, ChangeLetters(r.Context(), o.Letters, opener, verb, change))
+			res := ChangeLetters(r.Context(), o.Letters, opener, verb, change)
+			if verb == "drop" && res.HandedOff > 0 {
+				if err := o.Dropped(r.Context()); err != nil {
+					res.Error = strings.TrimSpace(res.Error + "\n" + err.Error())
+					res.HandedOff = 0
+				}
+			}
+			httpadmin.JSON(w, res)
 		})
 	}
 }

@@ -49,6 +49,10 @@ type Options struct {
 	OutboxRests func(ctx context.Context, marks map[string]*string) map[string]outboxsource.Rest
 	// ListBacklogs has the hand-off's bucket listed soon. Status.Handoff is busy until then.
 	ListBacklogs func()
+	// AdoptBacklogs lets the hand-off adopt the backlogs with that name, and returns their number.
+	AdoptBacklogs func(ctx context.Context, name string) (int, error)
+	// Dropped removes the copies of dropped letters from the hand-off's bucket.
+	Dropped func(context.Context) error
 	// Records, if not nil, opens the dead letters.
 	Records *opening.Table
 	// SetAside makes a dead letter of each record that is in the way of the named sink, or of any sink,
@@ -180,6 +184,14 @@ func (o Options) changeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("POST /api/v1/handoff/list", func(w http.ResponseWriter, _ *http.Request) {
 		o.ListBacklogs()
 		httpadmin.Text(w, http.StatusOK, "the bucket is being listed, if there is one\n")
+	})
+	mux.HandleFunc("POST /api/v1/handoff/adopt", func(w http.ResponseWriter, r *http.Request) {
+		n, err := o.AdoptBacklogs(r.Context(), r.URL.Query().Get("backlog"))
+		if err != nil {
+			httpadmin.Text(w, http.StatusConflict, err.Error()+"\n")
+			return
+		}
+		httpadmin.Text(w, http.StatusOK, "adopting "+units.Count(n, "backlog")+"; weir drain wait waits for the delivery\n")
 	})
 	mux.HandleFunc("POST /api/v1/drain/set-aside", func(w http.ResponseWriter, r *http.Request) {
 		ids, err := o.SetAside(r.Context(), o.presentName(r.URL.Query().Get("sink")), r.URL.Query().Get("id"))

@@ -33,7 +33,8 @@ func newDrain(s streams) *cobra.Command {
 		postAndPrint(sub, s, func() string { return "/api/v1/drain/" + verb.use + "?sink=" + url.QueryEscape(*sink) })
 		cmd.AddCommand(sub)
 	}
-	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s), newDrainSkipUnreadable(s), newDrainDiscard(s))
+	cmd.AddCommand(newDrainWait(s), newDrainSetAside(s), newDrainSkipUnreadable(s), newDrainDiscard(s),
+		newDrainAdopt(s))
 	return cmd
 }
 
@@ -63,5 +64,19 @@ func newDrainSkipUnreadable(s streams) *cobra.Command {
 		Example: "  weir drain skip-unreadable",
 	}
 	postAndPrint(cmd, s, func() string { return "/api/v1/drain/skip-unreadable" })
+	return cmd
+}
+
+func newDrainAdopt(s streams) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "adopt BACKLOG", Short: "Deliver a backlog in the bucket that is for another destination",
+		Long: "Lets this weir adopt a backlog in the hand-off's bucket although its sink had another destination, as " +
+			"after an endpoint has moved. The records go to this weir's sink of the same name and type. Give a " +
+			"backlog's whole name, or the part before the dot for all backlogs of that destination; weir status shows " +
+			"it. The command covers the backlogs that exist now, and lasts until weir stops.",
+		Example: "  weir drain adopt default-httpx5feceb66ffc8",
+		Args:    cobra.ExactArgs(1),
+	}
+	postAndPrint(cmd, s, func() string { return "/api/v1/handoff/adopt?backlog=" + url.QueryEscape(cmd.Flags().Arg(0)) })
 	return cmd
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-agent/weir/cmd/internal/command"
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/engine/handoff"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -18,9 +19,10 @@ import (
 func newSink(s streams) *cobra.Command {
 	cmd := &cobra.Command{Use: "sink", Short: "Test the configured sink"}
 	try := &cobra.Command{
-		Use: "try [RECORD]", Short: "Send one record to the sink and explain the outcome",
+		Use: "try [RECORD]", Aliases: []string{"test"}, Short: "Send one record to the sink and explain the outcome",
 		Long: "Sends one record, by default " + sampleText + ", with the configuration of weir run, and " +
-			"without the daemon. It takes the path of a pushed record. Exits with status 1 unless the sink accepts it.",
+			"without the daemon. It takes the path of a pushed record. With [handoff], it also writes, reads, claims and " +
+			"deletes one object in the bucket. Exits with status 1 unless the sink accepts the record and the bucket works.",
 		Args: cobra.MaximumNArgs(1),
 		Example: `  weir sink try --config weir.toml
   weir sink try --config /etc/weir/weir.toml '{"level":"info","text":"it works"}'`,
@@ -49,10 +51,30 @@ func newSink(s streams) *cobra.Command {
 		if len(errs) == 0 {
 			return command.Usage(fmt.Errorf("--sink-name: there is no sink named %q", *only))
 		}
+		if cfg.Handoff.IsOn() {
+			errs = append(errs, tryBucket(cmd.Context(), s, &cfg))
+		}
 		return errors.Join(errs...)
 	}
 	cmd.AddCommand(try)
 	return cmd
+}
+
+// tryBucket makes the test with which the daemon's hand-off begins.
+func tryBucket(ctx context.Context, s streams, cfg *config.Config) error {
+	ctx, stop := command.UntilSignal(ctx)
+	defer stop()
+	bucket, release, target, err := cfg.Handoff.Connect()
+	if err != nil {
+		return err
+	}
+	defer release()
+	fmt.Fprintf(s.out, "handoff   %s\n", target)
+	if err := handoff.Probe(ctx, bucket, cfg.Hostname); err != nil {
+		return fmt.Errorf("the hand-off does not work: %w", err)
+	}
+	fmt.Fprintln(s.out, "outcome   an object was written, read, listed, claimed and deleted")
+	return nil
 }
 
 const sampleText = `{"message":"hello"}`

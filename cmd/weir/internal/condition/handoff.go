@@ -3,6 +3,7 @@ package condition
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
@@ -59,11 +60,15 @@ func (j *judge) copies(h *handoff.Status) {
 		if h.FailingSince != nil {
 			since = " " + j.since(*h.FailingSince)
 		}
+		atRisk := uncopied
+		if h.UncopiedRecords == 0 {
+			atRisk = "the backlog of the next outage"
+		}
 		j.add(admin.Condition{
 			Name: "handoff_failing", Level: admin.Warn,
 			Fact: "The hand-off has been failing" + since + ".",
-			Remedy: cause + "Acks and deliveries continue, but a loss of the disk would lose " + uncopied +
-				". Check the bucket, handoff.url and the credentials",
+			Remedy: cause + "Acks and deliveries continue, but a loss of the disk would lose " + atRisk +
+				". Check the bucket, handoff.url and the credentials" + adviceOnDenial(h.Failure),
 		})
 	case isSlow:
 		j.add(admin.Condition{
@@ -75,11 +80,22 @@ func (j *judge) copies(h *handoff.Status) {
 	}
 }
 
-// unclaimedBacklogs reports a backlog for another sink at once, because waiting does not help there.
+// adviceOnDenial names the other causes for which AWS denies a write.
+func adviceOnDenial(failure string) string {
+	if !strings.Contains(failure, "s3:PutObject") {
+		return ""
+	}
+	return ". If the bucket's policy demands encryption, set handoff.encryption and handoff.kms_key, and allow " +
+		"kms:GenerateDataKey and kms:Decrypt"
+}
+
+// unclaimedBacklogs reports a backlog for another sink at once, because waiting does not help there. It does the same
+// for one that weir has given back, which it soon tries again.
 func (j *judge) unclaimedBacklogs(h *handoff.Status) {
 	age := seconds(h.UnclaimedAgeSeconds)
 	isOld := h.UnclaimedBacklogs > 0 && age >= unclaimedAfter
-	if !isOld && h.BacklogsWithoutSink == 0 {
+	isGivenBack := func(b handoff.BacklogStatus) bool { return b.State == handoff.BacklogGivenBack }
+	if !isOld && h.BacklogsWithoutSink == 0 && !slices.ContainsFunc(h.Backlogs, isGivenBack) {
 		return
 	}
 	j.add(admin.Condition{
@@ -93,6 +109,13 @@ func adviceOnUnclaimed(h *handoff.Status) string {
 	first := func(state string) int {
 		return slices.IndexFunc(h.Backlogs, func(b handoff.BacklogStatus) bool { return b.State == state })
 	}
+	if at := first(handoff.BacklogOtherDestination); at >= 0 {
+		b := h.Backlogs[at]
+		ofDestination, _, _ := strings.Cut(b.Name, ".")
+		return fmt.Sprintf("One is for a sink named %q with another destination. If another environment shares "+
+			"handoff.url, give each its own prefix. If the endpoint has moved, send those records to the new one with: "+
+			"weir drain adopt %s", b.Sink, ofDestination)
+	}
 	if at := first(handoff.BacklogNoSink); at >= 0 {
 		b := h.Backlogs[at]
 		return fmt.Sprintf("One is for a sink named %q of type %q, which this weir lacks. Start a weir with that sink "+
@@ -103,6 +126,9 @@ func adviceOnUnclaimed(h *handoff.Status) string {
 		return "weir adopts them once its sink delivers again: check the endpoint, and whether delivery is paused"
 	case h.AdoptionWaits == handoff.AdoptionWaitsForRoom:
 		return "weir adopts them once it has room: requeue or drop dead letters, or give the log more space"
+	case first(handoff.BacklogGivenBack) >= 0:
+		return "weir has made no progress with one, and tries it again unless another weir does: check the endpoint, " +
+			"this weir's credentials for it, and the room in the log and the dead-letter queue"
 	case first(handoff.BacklogRefused) >= 0 && h.LastRefusalNeeds == "":
 		return "One of their objects is damaged or foreign: move it out of the prefix"
 	case first(handoff.BacklogRefused) >= 0:
@@ -128,6 +154,8 @@ func adviceOnRefusal(h *handoff.Status) string {
 		return "Add that key, then run: weir reload"
 	case handoff.RefusalNeedsUpgrade:
 		return "Upgrade weir, or let a later release deliver it"
+	case handoff.RefusalNeedsRoom:
+		return "Raise wab.max_bytes, or let a weir with a larger log deliver it"
 	case handoff.RefusalNeedsAccess:
 		return "Allow weir to read it: check s3:GetObject, and the object's encryption and storage class"
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-agent/weir/engine/handoff"
+	"github.com/weir-agent/weir/engine/handoff/s3bucket"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/internal/setting"
@@ -30,6 +32,8 @@ const (
 type Handoff struct {
 	URL      string // empty: off
 	Interval time.Duration
+	// These are as in [sink.s3].
+	Encryption, KMSKey, CAFile string
 }
 
 // HandoffBucket is what handoff.url names.
@@ -46,6 +50,11 @@ func (h *Handoff) declare(s *setting.Section) {
 	s.Time("interval", &h.Interval, 2*time.Second, "How long a record may wait for its sink before weir copies it to "+
 		"the bucket. A crash that takes the disk loses the records of up to two intervals.").
 		Between(100*time.Millisecond, time.Hour)
+	s.Text("encryption", &h.Encryption, "",
+		"Server-side encryption: AES256, aws:kms or aws:kms:dsse. Empty: the bucket's default.")
+	s.Text("kms_key", &h.KMSKey, "", "Key for aws:kms. Empty: the default key of the account.")
+	s.Text("ca_file", &h.CAFile, "", "Certificate authorities to trust instead of those of AWS_CA_BUNDLE or the "+
+		"system, PEM.")
 }
 
 // IsOn reports whether the hand-off is configured.
@@ -76,6 +85,24 @@ func (h *Handoff) Bucket() (HandoffBucket, error) {
 		return HandoffBucket{}, fmt.Errorf("has an invalid bucket, server or region: it %w", errForm)
 	}
 	return b, checkHandoffPrefix(b.Prefix)
+}
+
+// Connect returns the bucket, a function that closes its connections, and its description. It does no I/O.
+func (h *Handoff) Connect() (_ handoff.Bucket, release func(), target string, _ error) {
+	where, err := h.Bucket()
+	if err != nil {
+		return nil, nil, "", fmt.Errorf("handoff.url: %w", err)
+	}
+	bucket, release, err := s3bucket.New(s3bucket.Options{
+		Bucket: where.Name, Endpoint: where.Endpoint, Region: where.Region, PathStyle: where.PathStyle,
+		Prefix: where.Prefix, Encryption: h.Encryption, KMSKey: h.KMSKey, CAFile: h.CAFile,
+	})
+	return bucket, release, where.Target(), err
+}
+
+// HandoffID says which backlogs in the bucket s may deliver.
+func (s *Sink) HandoffID() handoff.SinkID {
+	return handoff.SinkID{Name: s.Name, Type: s.Type, Digest: handoff.DigestOf(s.Destination())}
 }
 
 // checkHandoffPrefix allows only names that every server stores and lists as they are.
@@ -110,8 +137,16 @@ func (c *Config) checkHandoff(l *setting.Loader) {
 	}
 	l.If(!s3sink.Built, "handoff.url", "the hand-off was left out of this build of weir (build tag nos3): use the "+
 		"full build, or deliver through a hub")
-	_, err := c.Handoff.Bucket()
+	h := &c.Handoff
+	bucket, err := h.Bucket()
 	l.If(err != nil, "handoff.url", "%w", err)
+	l.If(!slices.Contains([]string{"", "AES256", "aws:kms", "aws:kms:dsse"}, h.Encryption), "handoff.encryption",
+		"%q is not one of AES256, aws:kms, aws:kms:dsse", h.Encryption)
+	l.If(h.KMSKey != "" && !strings.HasPrefix(h.Encryption, "aws:kms"), "handoff.kms_key", `needs encryption = "aws:kms"`)
+	l.If(strings.ContainsFunc(h.KMSKey, func(r rune) bool { return r <= ' ' || r > '~' }), "handoff.kms_key",
+		"%q contains spaces or unprintable characters", h.KMSKey)
+	l.If(h.CAFile != "" && strings.HasPrefix(bucket.Endpoint, "http:"), "handoff.ca_file",
+		"is set, but handoff.url is http, which has no TLS: use https, or remove ca_file")
 	loaders := l.Parts("sink")
 	if len(loaders) == 0 {
 		loaders = []*setting.Loader{l}
@@ -155,8 +190,8 @@ func (c *Config) printHandoff(w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("handoff.url: %w", err)
 	}
-	_, err = fmt.Fprintf(w, "handoff: records that wait for %s are copied to %s, and any weir with that URL may "+
-		"deliver them\nhandoff: there is no order between pods, not even between a pod and its replacement\n",
+	_, err = fmt.Fprintf(w, "handoff: records that wait for %s are copied to %s, and any weir with that URL and "+
+		"the same destination may deliver them\nhandoff: there is no order between pods, not even between a pod and its replacement\n",
 		units.FormatDuration(c.Handoff.Interval), bucket.Target())
 	return err
 }

@@ -55,6 +55,12 @@ func (c *Config) Readers() []Reader {
 			return err
 		}))
 	}
+	if h := c.Handoff; h.IsOn() && h.CAFile != "" {
+		all = append(all, newReader("handoff", h.declare, func() error {
+			_, err := secret.TLS{CAFile: h.CAFile}.Config()
+			return err
+		}))
+	}
 	return all
 }
 

@@ -61,10 +61,7 @@ func (er *eraser) erase(ctx context.Context, until time.Time, wait time.Duration
 		left = append(left, er.eraseLetters(ctx, store, wait))
 	}
 	left = append(left, er.findUnmanaged())
-	if err := er.handoff.tidy(ctx); err != nil {
-		left = append(left, fmt.Errorf("the hand-off's bucket may still hold delivered or dropped records: %w: run weir "+
-			"erase again once the bucket works", err))
-	}
+	left = append(left, er.handoff.erase(ctx))
 	if kept, _ := er.storage.data.ReadDir(quarantine.Dir); len(kept) > 0 {
 		left = append(left, fmt.Errorf("%s/ has copies of damaged or unreadable data, which may hold any record: see "+
 			"weir quarantine list, and delete the files that you no longer need. Keep those that end in .segment, "+

@@ -3,13 +3,13 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/config"
 	"github.com/weir-agent/weir/engine/handoff"
-	"github.com/weir-agent/weir/engine/handoff/s3bucket"
 	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/wab/record"
 )
@@ -39,7 +39,7 @@ func (p *handoffPart) open(cfg *config.Config) error {
 		var sinks []handoff.Sink
 		for i, s := range cfg.AllSinks() {
 			sinks = append(sinks, handoff.Sink{
-				ID: handoff.SinkID{Name: s.Name, Type: s.Type}, Delivery: p.sinks.deliveries[i].Delivery,
+				ID: s.HandoffID(), Delivery: p.sinks.deliveries[i].Delivery,
 				Sources: p.ownSources(p.sinks.deliveries[i].Sources()), Adopted: record.Source(p.storage.routes.Of(s.AdoptedRoute())),
 			})
 		}
@@ -69,21 +69,14 @@ func (p *handoffPart) ownSources(taken record.SourceSet) (sources []record.Sourc
 }
 
 func (p *handoffPart) connect(cfg *config.Config, sinks []handoff.Sink) error {
-	where, err := cfg.Handoff.Bucket()
-	if err != nil {
-		return fmt.Errorf("handoff.url: %w", err)
-	}
-	bucket, closeBucket, err := s3bucket.New(s3bucket.Options{
-		Bucket: where.Name, Endpoint: where.Endpoint, Region: where.Region, PathStyle: where.PathStyle,
-		Prefix: where.Prefix,
-	})
+	bucket, closeBucket, target, err := cfg.Handoff.Connect()
 	if err != nil {
 		return err
 	}
 	machine, _ := os.Hostname() // The name only helps whoever reads a lease.
 	p.closeBucket = closeBucket
 	p.handoff = handoff.New(handoff.Options{
-		Bucket: bucket, Target: where.Target(), Host: cmp.Or(cfg.Hostname, machine), Interval: cfg.Handoff.Interval,
+		Bucket: bucket, Target: target, Host: cmp.Or(cfg.Hostname, machine), Interval: cfg.Handoff.Interval,
 		Engine: p.storage.engine, Records: p.storage.records, Sinks: sinks,
 		Keys: func() [][]byte { return p.keyStore.keyring().Keys },
 		Log:  p.log, Unlimited: p.unlimited,
@@ -120,6 +113,60 @@ func (p *handoffPart) tidy(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, tidyTimeout)
 	defer cancel()
 	return p.handoff.Tidy(ctx)
+}
+
+// useDestinations must be called before the sinks begin to deliver as cfg says.
+func (p *handoffPart) useDestinations(cfg *config.Config) {
+	if p.handoff == nil {
+		return
+	}
+	for _, s := range cfg.AllSinks() {
+		p.handoff.SetSink(s.HandoffID())
+	}
+}
+
+// assign implements admin.Options.AdoptBacklogs.
+func (p *handoffPart) assign(ctx context.Context, name string) (int, error) {
+	if p.handoff == nil {
+		return 0, errors.New("this weir has no hand-off: set handoff.url, and restart it")
+	}
+	n, err := p.handoff.Assign(ctx, name)
+	if err == nil {
+		p.unlimited.Warn("an operator has this weir adopt backlogs, whatever their destination", "name", name, "backlogs", n)
+	}
+	return n, err
+}
+
+// dropped implements admin.Options.Dropped.
+func (p *handoffPart) dropped(ctx context.Context) error {
+	if err := p.tidy(ctx); err != nil {
+		return fmt.Errorf("the hand-off's bucket may still have the dropped records, and the next weir would adopt them. "+
+			"weir keeps trying to delete them, so keep it running until weir status shows no failure: %w", err)
+	}
+	return nil
+}
+
+// erase fails unless the bucket has no finished record of this weir, not even in an old version of an object.
+func (p *handoffPart) erase(ctx context.Context) error {
+	if p.handoff == nil {
+		return nil
+	}
+	const mayHold = "the hand-off's bucket may still hold delivered or dropped records"
+	if err := p.tidy(ctx); err != nil {
+		return fmt.Errorf("%s: %w: run weir erase again once the bucket works", mayHold, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, tidyTimeout)
+	defer cancel()
+	const remedy = "delete the noncurrent versions under the prefix, or let a lifecycle rule expire them"
+	name, err := p.handoff.OldVersion(ctx)
+	if err != nil {
+		return fmt.Errorf("%s, because it keeps old versions: %s. weir cannot verify that: %w", mayHold, remedy, err)
+	}
+	if name != "" {
+		return fmt.Errorf("%s, because it keeps old versions, such as one of %.200q: %s, and run weir erase again",
+			mayHold, name, remedy)
+	}
+	return nil
 }
 
 // discard implements admin.Options.Discard.

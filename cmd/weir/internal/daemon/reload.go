@@ -42,6 +42,7 @@ type reloader struct {
 	inputs   *inputs
 	limits   *limits
 	keyStore *keyStore
+	handoff  *handoffPart
 
 	reread   func() (config.Config, error)
 	secrets  secretwatch.Watch
@@ -98,7 +99,9 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 			res.Warnings = append(res.Warnings, warning)
 		}
 	}
+	rl.handoff.useDestinations(&plan.Config)
 	if err := rl.sinks.restartDeliveries(plan.Config, plan.Changed, false); err != nil {
+		rl.handoff.useDestinations(&before)
 		err = rl.sinks.sandbox.Explain(err, plan.Config.OwnFiles().Dirs()...)
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 	}

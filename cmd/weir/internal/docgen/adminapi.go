@@ -39,6 +39,7 @@ var routes = []route{
 	{"POST /api/v1/drain/discard", "`sink` (required)", "Gives up the backlog.", "drain discard"},
 	{"POST /api/v1/drain/store-cursors", "", "Saves the cursors now.", "where"},
 	{"POST /api/v1/files/scan", "", "Looks for new tailed files and lines now.", "drain wait"},
+	{"POST /api/v1/handoff/adopt", "`backlog`", "Lets weir adopt backlogs of another destination.", "drain adopt"},
 	{"POST /api/v1/handoff/list", "", "Lists the hand-off's bucket soon. The status is `busy` until then.", "drain wait"},
 	{
 		"POST /api/v1/outbox/rest", "a JSON body with each source's `mark` from the previous response",

@@ -13,6 +13,10 @@ var handoffSeries = []seriesDef{
 		"weir_handoff_backlogs", "Other weirs' backlogs in the bucket: held by another weir, adopted by this one, or " +
 			"unclaimed. Every weir of a fleet sees the same backlogs, so do not add them up.", []string{"state"},
 	},
+	{
+		"weir_handoff_backlog_records", "Unfinished records in the backlogs that are adopted by this weir or unclaimed, " +
+			"including those that weir has yet to read.", []string{"state"},
+	},
 	{"weir_handoff_unclaimed_age_seconds", "How long this weir has seen the oldest backlog without a lease.", nil},
 	{"weir_handoff_refused_objects", "Objects that this weir cannot use, and has left in the bucket.", nil},
 	{"weir_handoff_adoptions_total", "Backlogs that this weir has begun to deliver.", nil},
@@ -32,6 +36,8 @@ func collectHandoff(h *handoff.Status, gauge func(string, float64, ...string), c
 	gauge("weir_handoff_backlogs", float64(h.HeldBacklogs()), "held")
 	gauge("weir_handoff_backlogs", float64(h.AdoptedBacklogs), "adopted")
 	gauge("weir_handoff_backlogs", float64(h.UnclaimedBacklogs), "unclaimed")
+	gauge("weir_handoff_backlog_records", float64(h.RecordsInAdoptedBacklogs), "adopted")
+	gauge("weir_handoff_backlog_records", float64(h.RecordsInUnclaimedBacklogs), "unclaimed")
 	gauge("weir_handoff_unclaimed_age_seconds", h.UnclaimedAgeSeconds)
 	gauge("weir_handoff_refused_objects", float64(h.RefusedObjects))
 	count("weir_handoff_adoptions_total", h.Adoptions)
