@@ -95,14 +95,14 @@ groups:
           summary: "events of source {{ $labels.source }} on {{ $labels.instance }} do not arrive in time"
           description: "Rows wait in the table, or are deleted before weir can see them. Run weir status."
       - alert: WeirOutboxSlow
-        expr: max without (condition) (weir:condition{condition=~"outbox_unindexed|outbox_slow"}) > 0
+        expr: max without (condition) (weir:condition{condition=~"outbox_unindexed|outbox_slow|outbox_rows_kept|outbox_unlogged"}) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
           runbook_url: https://github.com/weir-agent/weir/blob/main/docs/operations/runbook.md#an-outbox-is-not-relayed
-          summary: "the polls of source {{ $labels.source }} on {{ $labels.instance }} are slow"
-          description: "An index is missing, or a long transaction keeps finished rows. Run weir status."
+          summary: "the outbox table of source {{ $labels.source }} on {{ $labels.instance }} needs attention"
+          description: "Its polls are slow, it keeps delivered rows, or it is unlogged. Run weir status."
       - alert: WeirHandoffFails
         expr: max without (condition) (weir:condition{condition=~"handoff_failing|handoff_slow"}) > 0
         for: 5m

@@ -69,7 +69,7 @@ func LetterBytes(data vfs.FS) (sum int64) {
 // Patterns returns ownfiles.Set.Patterns for a data directory.
 func Patterns() []string {
 	patterns := append(ownfiles.LogPatterns(""), "routes.json", "routes.json.new*", "source-file.json*",
-		"source-weida-*", "sink-file-"+strings.Repeat("[0-9a-f]", 16)+"*",
+		"source-weida-*", "source-outbox-*", "sink-file-"+strings.Repeat("[0-9a-f]", 16)+"*",
 		"other-sink", pausePrefix+"*", "handoff-*.*", "history", "calls", "sinks_*", "replay-*.resume")
 	for _, queue := range []string{"deadletter/", "deadletter.*/", "deadletter/dropped/", "deadletter.*/dropped/"} {
 		patterns = append(patterns, queue, queue+"LOCK", queue+"letters_*", queue+"reserve", queue+"waiting_*")

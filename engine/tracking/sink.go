@@ -30,6 +30,7 @@ type Sink struct {
 	hasNewlyWithdrawn bool
 	lostLetters       int64     // deadletter.Stats.Lost at the last call
 	failingSince      time.Time // see Progress
+	accepts           int64     // likewise
 }
 
 // Among reports whether any of the records is a copy.
@@ -223,6 +224,7 @@ func (s *Sink) endCall(copies []sent, outcomes []sinks.Outcome) {
 	}
 	switch {
 	case hasAccepted:
+		s.accepts++
 		s.failingSince = time.Time{}
 	case failure != nil && s.failingSince.IsZero():
 		s.failingSince = time.Now()

@@ -67,8 +67,11 @@ func (s *Source) Sinks() (names []string) {
 
 // Progress describes one sink of a source.
 type Progress struct {
-	// Unfinished counts the copies of the present term that the sink lacks, except its dead letters.
-	Unfinished int
+	Name string
+	// Open and Held count the copies of the present term that the sink lacks, except its dead letters.
+	Open, Held int
+	// Accepts counts the calls since the start in which the sink has accepted a copy.
+	Accepts int64
 	// FailingSince is when a call with copies first failed after the last one that was accepted, or zero.
 	FailingSince time.Time
 }
@@ -79,14 +82,17 @@ func (s *Source) Progress() []Progress {
 	defer s.mu.Unlock()
 	all := make([]Progress, len(s.sinks))
 	for i, sink := range s.sinks {
-		all[i].FailingSince = sink.failingSince
+		all[i] = Progress{Name: sink.name, Accepts: sink.accepts, FailingSince: sink.failingSince}
 		if s.lastingLocked() == nil {
 			continue
 		}
 		for _, c := range s.term.inOrder {
-			isWaiting := c.bySink[i].state == Open || c.bySink[i].state == Held && sink.retries(c.id)
-			if isWaiting && !c.isWithdrawn {
-				all[i].Unfinished++
+			switch state := c.bySink[i].state; {
+			case c.isWithdrawn:
+			case state == Open:
+				all[i].Open++
+			case state == Held && sink.retries(c.id):
+				all[i].Held++
 			}
 		}
 	}

@@ -24,6 +24,9 @@ func (s *Source) Window() Size {
 	return Size{Copies: cmp.Or(s.opts.Window, DefaultWindow), Bytes: min(maxWindowBytes, s.wal.MaxBytes()/windowShare)}
 }
 
+// MaxCopyBytes returns the size of the largest copy for which the WAL is sure to have room once it is empty.
+func (s *Source) MaxCopyBytes() int64 { return s.wal.MaxBytes() / 3 }
+
 // Room returns what is left of the window. A source appends only while both figures are positive, so its last copy may
 // exceed the bytes. Append itself does not refuse anything, and the figures are negative after an excess.
 func (t *Term) Room() Size {

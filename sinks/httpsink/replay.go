@@ -37,6 +37,11 @@ const maxPathInReason = 96
 // replay sends a request that the HTTP source has stored.
 func (w *worker) replay(r *record.Record) sinks.Outcome {
 	stored := r.Request
+	if others := stored.Header[storedhttp.Columns]; len(others) > 0 && r.Origin != nil && r.Origin.NoPosition {
+		name, _, _ := strings.Cut(others[0], "=")
+		return outcome.Rejected("the column {header." + name + "} cannot be sent as a header, because it is too large, " +
+			"has a control character or is not UTF-8: update or delete the row")
+	}
 	header := w.Header()
 	delete(header, "Content-Type") // the configured type is only for plain records
 	id := setRecordHeaders(header, r)

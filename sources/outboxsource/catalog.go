@@ -4,10 +4,10 @@ import "fmt"
 
 // catalog is what the server says about itself and the two tables.
 type catalog struct {
-	Server   string
-	Now      float64 // in Unix seconds
-	Role     string
-	ReadOnly bool
+	Server, Database string
+	Now              float64 // in Unix seconds
+	Role             string
+	ReadOnly         bool
 	// Outbox and Leases are nil if the table does not exist.
 	Outbox, Leases *relation
 }
@@ -21,7 +21,13 @@ type relation struct {
 	MaySelect, MayInsert, MayUpdate, MayDelete bool
 	// HidesRows is set if row security applies, and no policy simply allows everything.
 	HidesRows bool
-	Columns   []column
+	// HasTriggers is set if a trigger or a rule of the application can keep a row from being deleted or updated.
+	HasTriggers bool
+	// Unlogged names the table or a partition, if a crash empties that.
+	Unlogged string
+	// IsUnused is set for a lease table that has never had a row.
+	IsUnused bool
+	Columns  []column
 	// These are statistics, which lag by some seconds.
 	LiveRows, Inserted, Deleted int64
 }
@@ -37,8 +43,10 @@ type column struct {
 	Indexes []string
 }
 
-// serverID changes at a restart, a failover or a restore.
-const serverID = "extract(epoch FROM pg_postmaster_start_time())::text"
+// serverID changes at a restart, a failover or a restore. After the crash of one backend, the server recovers without a
+// new start time, but with a new end of its replay. Aurora refuses to tell that.
+const serverID = `concat(extract(epoch FROM pg_postmaster_start_time()), ' ',
+ CASE WHEN to_regproc('aurora_version') IS NULL THEN pg_last_wal_replay_lsn() END)`
 
 // signatureOf returns an expression that changes when a table is replaced, or gains, loses or changes a column.
 func signatureOf(oid string) string {
@@ -50,12 +58,12 @@ func signatureOf(oid string) string {
 // catalogSQL returns the query for a catalog, as JSON.
 func catalogSQL(o *Options) string {
 	return fmt.Sprintf(`SET LOCAL enable_seqscan = on; SELECT json_build_object('server', %s,
- 'now', extract(epoch FROM clock_timestamp()), 'role', current_user,
+ 'now', extract(epoch FROM clock_timestamp()), 'role', current_user, 'database', current_database(),
  'readOnly', current_setting('transaction_read_only')::boolean, 'outbox', %s, 'leases', %s)`,
-		serverID, relationSQL(o.Table), relationSQL(o.LeaseTable))
+		serverID, relationSQL(o.Table, "false"), relationSQL(o.LeaseTable, "s.inserted = 0 AND pg_relation_size(c.oid) = 0"))
 }
 
-func relationSQL(table string) string {
+func relationSQL(table, isUnused string) string {
 	const policies = `SELECT FROM pg_policy WHERE polrelid = c.oid AND EXISTS (
    SELECT FROM unnest(polroles) r WHERE CASE WHEN r = 0 THEN true ELSE pg_has_role(r, 'USAGE') END)`
 	return `(SELECT json_build_object(
@@ -65,14 +73,17 @@ func relationSQL(table string) string {
  'mayUpdate', has_table_privilege(c.oid, 'UPDATE'), 'mayDelete', has_table_privilege(c.oid, 'DELETE'),
  'hidesRows', row_security_active(c.oid) AND (EXISTS (` + policies + ` AND NOT polpermissive) OR
   NOT EXISTS (` + policies + ` AND polcmd = '*' AND pg_get_expr(polqual, polrelid) = 'true')),
+ 'hasTriggers', relhasrules OR s.triggers, 'unlogged', s.unlogged, 'isUnused', ` + isUnused + `,
  'liveRows', s.live, 'inserted', s.inserted, 'deleted', s.deleted,
  'columns', (SELECT json_agg(json_build_object(
    'name', attname, 'type', format_type(atttypid, -1),
    'base', format_type(coalesce(nullif(typbasetype, 0), atttypid), -1), 'notNull', attnotnull,
    'isKey', EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND contype = 'p' AND attnum = ANY (conkey)),
    'mayUpdate', has_column_privilege(c.oid, attnum, 'UPDATE'),
-   'sequence', (SELECT min(seqrelid::regclass::text) FROM pg_depend JOIN pg_sequence ON seqrelid = objid
-     WHERE refclassid = 'pg_class'::regclass AND refobjid = c.oid AND refobjsubid = attnum AND seqcache > 1),
+   'sequence', (SELECT min(seqrelid::regclass::text) FROM pg_sequence WHERE seqcache > 1 AND seqrelid IN (
+     SELECT objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = c.oid AND refobjsubid = attnum
+     UNION SELECT refobjid FROM pg_depend JOIN pg_attrdef def ON def.oid = objid
+     WHERE classid = 'pg_attrdef'::regclass AND adrelid = c.oid AND adnum = attnum)),
    'indexes', (SELECT json_agg(coalesce(pg_get_expr(indpred, indrelid), '')) FROM pg_index
      WHERE indrelid = c.oid AND indisvalid AND indkey[0] = attnum
       AND pg_index_column_has_property(indexrelid, 1, 'orderable') IS NOT FALSE)
@@ -80,7 +91,9 @@ func relationSQL(table string) string {
   WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped))
  FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace, LATERAL (
   SELECT sum(pg_stat_get_live_tuples(part)) AS live, sum(pg_stat_get_tuples_inserted(part)) AS inserted,
-   sum(pg_stat_get_tuples_deleted(part)) AS deleted
+   sum(pg_stat_get_tuples_deleted(part)) AS deleted,
+   bool_or(EXISTS (SELECT FROM pg_trigger WHERE tgrelid = part AND NOT tgisinternal)) AS triggers,
+   min((SELECT part::regclass::text FROM pg_class WHERE oid = part AND relpersistence = 'u' AND relkind = 'r')) AS unlogged
   FROM (SELECT c.oid UNION SELECT relid::oid FROM pg_partition_tree(c.oid)) parts (part)) s
  WHERE c.oid = to_regclass(` + literal(quotedTable(table)) + `))`
 }

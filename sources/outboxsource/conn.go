@@ -26,7 +26,11 @@ const (
 
 // The SQLSTATEs that the relay tells apart.
 const (
+	valueTooLong          = "22001"
+	readOnlyTransaction   = "25006"
 	insufficientPrivilege = "42501"
+	outOfMemory           = "53200"
+	queryCanceled         = "57014"
 	lockNotAvailable      = "55P03"
 	adminShutdown         = "57P01"
 )
@@ -52,16 +56,20 @@ type database struct {
 	queries  atomic.Uint64
 }
 
-// preambleFor returns the statements that begin each transaction. They make the text of a value, and so a row's id,
-// independent of the settings of the server, the role and the session. They also keep the planner on the indexes: the
-// statistics of a table that is mostly empty make a scan look free, until a backlog arrives.
+// preambleFor returns the statements that begin each transaction.
 func preambleFor(lockTimeout time.Duration) string {
 	return fmt.Sprintf(`SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT set_config('lock_timeout', '%d', true),
-set_config('statement_timeout', '%d', true), set_config('DateStyle', 'ISO, YMD', true),
-set_config('TimeZone', 'UTC', true), set_config('IntervalStyle', 'postgres', true),
-set_config('bytea_output', 'hex', true), set_config('extra_float_digits', '1', true), set_config('jit', 'off', true),
-set_config('enable_seqscan', 'off', true), set_config('enable_bitmapscan', 'off', true);
-`, lockTimeout.Milliseconds(), statementTimeout.Milliseconds())
+set_config('statement_timeout', '%d', true), %s;
+`, lockTimeout.Milliseconds(), statementTimeout.Milliseconds(), applySettings())
+}
+
+// timeoutFor returns the timeout of a statement for that many rows. One for several can be repeated with fewer, so it
+// leaves the time to renew the lease.
+func timeoutFor(o *Options, rows int) time.Duration {
+	if rows == 1 {
+		return statementTimeout
+	}
+	return min(max(o.Lease/4, 2*slowStatement), 5*slowStatement)
 }
 
 // preambleResults is the number of statements in the preamble.
@@ -97,8 +105,8 @@ func (db *database) close() {
 }
 
 // each runs statements, and passes each row of their results to visit, which must not keep the values. If visit fails,
-// each closes the connection rather than receive the other rows. It returns the number of rows that the last statement
-// has selected or changed.
+// each closes the connection rather than receive the other rows. It returns the number of rows that a statement has
+// deleted or updated, or else that the last one has selected.
 func (db *database) each(ctx context.Context, sql string, visit func(values [][]byte) error) (int, error) {
 	if !db.isOpen() {
 		return 0, errLost
@@ -119,7 +127,10 @@ func (db *database) each(ctx context.Context, sql string, visit func(values [][]
 				return 0, err
 			}
 		}
-		tag, _ = rows.Close() // results.Close returns the same error
+		last, _ := rows.Close() // results.Close returns the same error
+		if !tag.Delete() && !tag.Update() {
+			tag = last
+		}
 	}
 	if err := results.Close(); err != nil {
 		_, isServers := errors.AsType[*pgconn.PgError](err)
@@ -156,4 +167,28 @@ func textOf(value []byte) string {
 func hasCode(err error, code string) bool {
 	e, isServers := errors.AsType[*pgconn.PgError](err)
 	return isServers && e.Code == code
+}
+
+// isRefusal reports whether the server has refused one statement, and could run others.
+func isRefusal(err error) bool {
+	e, isServers := errors.AsType[*pgconn.PgError](err)
+	return isServers && e.SeverityUnlocalized == "ERROR" && e.Code != readOnlyTransaction
+}
+
+// isTableLock reports whether a statement has waited in vain for its table, and not for a row. Only then does the error
+// point at a place in the statement.
+func isTableLock(err error) bool {
+	e, isServers := errors.AsType[*pgconn.PgError](err)
+	return isServers && e.Code == lockNotAvailable && e.Position > 0
+}
+
+// blamesRows reports whether a value may be why a query has failed: it cannot be converted, exceeds a limit, is damaged,
+// or takes too long.
+func blamesRows(err error) bool {
+	e, isServers := errors.AsType[*pgconn.PgError](err)
+	if !isServers {
+		return false
+	}
+	class := e.Code[:min(len(e.Code), 2)]
+	return class == "22" || class == "54" || class == "XX" || e.Code == outOfMemory || e.Code == queryCanceled
 }

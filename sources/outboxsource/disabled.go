@@ -18,6 +18,7 @@ func (o *Options) TryLogin() error { return nil }
 type Source interface {
 	Run(context.Context) error
 	Close() error
+	SetSinks([]Sink)
 	Stats() Status
 	Work() stages.Work
 	Rest(ctx context.Context, mark *string) Rest

@@ -2,19 +2,25 @@
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
 //
-// The table is the only state. A row stays there until every sink has confirmed it, and the WAL holds only a
-// disposable copy. Each poll begins at the table's first row, so there is no position that a late commit or a restored
-// backup could make wrong.
+// A row stays in its table until every sink has confirmed it, and the WAL holds only a disposable copy. Each poll begins
+// at the table's first row, so there is no position that a late commit or a restored backup could make wrong.
 //
-// A lease chooses one relay among several weirs. It only saves duplicates: every relay sends the oldest remaining row
-// first, so two that are active lose nothing, and do not change the order of first arrivals.
+// A lease chooses one relay among several weirs, and the lease table remembers what each sink has done with the
+// unfinished rows. Both only save duplicates: every relay sends the oldest remaining row first, so two that are active
+// lose nothing, and do not change the order of first arrivals.
 //
 // The nopostgres build tag excludes the PostgreSQL client; the options then fail their check.
 //
 // # Where to look
 //
-//   - window.go, poll.go: which rows are read next.
-//   - lease.go: which weir relays the table.
+// These files decide, and do no I/O:
+//
+//   - window.go, passing.go: which rows are read next, and which may be deleted.
+//   - pace.go: when to poll, and how many rows a statement has.
+//   - memory.go: when a sink may be spared a row.
+//   - destinations.go, offer.go: which weir may take the lease, and when a relay lets another try.
 //   - record.go, statements.go: a row's id, and why a delete hits no other row.
-//   - table.go: which tables can be relayed, and the SQL that repairs one.
+//   - table.go, columns.go: which tables can be relayed, and the SQL that repairs one.
+//
+// The relay applies the decisions in poll.go, fetch.go, finish.go, lease.go and recall.go.
 package outboxsource

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-agent/weir/engine/tracking"
 )
 
 const (
@@ -33,12 +35,14 @@ type gauges struct {
 	inserted, deleted int64
 	unseenRows        int64
 
-	survey   survey
-	surveyAt time.Time
+	survey       survey
+	sinkProgress []tracking.Progress
+	surveyAt     time.Time
 }
 
 func (g *gauges) forgetSurvey() {
 	g.survey = survey{}
+	g.sinkProgress = nil
 	g.surveyAt = time.Time{}
 }
 
@@ -54,7 +58,7 @@ func (r *relay) noteCatalog(c *catalog, now time.Time) {
 		r.deleted = c.Outbox.Deleted
 	}
 	r.unseenRows = 0
-	if r.read == 0 { // a rollback counts as an insert too, but not as a delete
+	if r.readRows == 0 { // a rollback counts as an insert too, but not as a delete
 		r.unseenRows = max(min(c.Outbox.Inserted-r.inserted, c.Outbox.Deleted-r.deleted), 0)
 	}
 }
@@ -80,10 +84,19 @@ func (r *relay) estimatedRows() int64 {
 	return max(r.counted, int64(r.listed))
 }
 
+// unreadRows estimates how many rows wait in the table that have not been read.
+func (r *relay) unreadRows() int64 {
+	if !r.hasUnread {
+		return 0
+	}
+	return max(r.estimatedRows()-int64(len(r.window.present)), 1)
+}
+
 func (r *relay) surveyIfDue(now time.Time) {
 	if now.Before(r.surveyAt) && len(r.window.copies) > 0 {
 		return
 	}
 	r.survey = r.window.survey(r.unfinished())
+	r.sinkProgress = r.host.Copies.Progress()
 	r.surveyAt = now.Add(min(gaugeShare*time.Since(now), time.Second))
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/engine/tracking"
+	"github.com/weir-agent/weir/wab/vfs"
 )
 
 // Host is what the source needs from the daemon.
@@ -12,15 +13,38 @@ type Host struct {
 	// Name is that of the source, and Hostname that of the machine.
 	Name, Hostname string
 	Copies         *tracking.Source
+	Data           vfs.FS
 	Logger         *slog.Logger
+	// Sinks has those that take the source at the start.
+	Sinks []Sink
+	// IsPaused reports whether one of them is paused or held.
+	IsPaused func() bool
 	// StopTimeout returns how long a stop may take.
 	StopTimeout func() time.Duration
-	// OrderColumns returns what the order keys of the source's sinks need. A reload can change that.
-	OrderColumns func() []OrderColumn
 }
 
-// OrderColumn is a column that the order key of a sink reads, as {header.Name} without a fallback.
-type OrderColumn struct {
-	Name          string
-	Sink, Setting string
+// Sink describes a sink of the source.
+type Sink struct {
+	Name string
+	// Destination can be printed, and compared with that of another weir's sink.
+	Destination string
+	// Discards is set if the sink keeps nothing, and LacksAddress if weir could not read its URL.
+	Discards, LacksAddress bool
+
+	// Columns has the canonical names of the headers that its settings read. With AllColumns, it passes on every header.
+	Columns    []string
+	AllColumns bool
+	// Required has the columns without which it must get no row.
+	Required []Required
+
+	// IsOrdered is set if it keeps any order. OrderColumn is a canonical name if the order key is just that header.
+	IsOrdered   bool
+	OrderColumn string
+}
+
+// Required is a column that a setting reads as {header.Name}.
+type Required struct {
+	Name, Setting string
+	// Harm says what would happen without the column, such as "events would arrive out of order".
+	Harm string
 }

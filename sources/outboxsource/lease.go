@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/engine/tracking"
@@ -17,18 +18,20 @@ const (
 	standbyInterval = time.Second
 	// callsTimeout is how long the end of a term waits for the requests in flight. Later ones cause duplicates.
 	callsTimeout = time.Second
-	// minRereadInterval keeps an application that updates many failing rows from ending one term after another.
-	minRereadInterval = 5 * time.Second
+	// minTermLength keeps an application that updates many waiting rows from ending one term after another.
+	minTermLength = 250 * time.Millisecond
 )
 
 // tenure is the relay's hold on the lease. A term is a time in which it holds the lease without a break, on one server.
 //
 //	role       event                                            next
-//	standby    the lease is free                                relaying, in a new term
+//	standby    the lease is free, and the destinations agree    relaying, in a new term
 //	relaying   the lease is renewed, with no holder in between  relaying, in the same term
+//	relaying   its sinks have accepted nothing for long         relaying, but the lease is free until the next renewal
 //	relaying   a sink wants to send, after three quarters of    standby
 //	           the lease without a renewal
-//	relaying   another holder or server, a lost copy, a problem standby
+//	relaying   another holder or server, other destinations, a  standby
+//	           lost copy, a changed row or sink, a problem
 //	relaying   a stop                                           the lease is free
 //
 // A standby whose own lease still lasts begins its next term at once.
@@ -38,8 +41,13 @@ type tenure struct {
 	terms   uint64
 	holder  string
 	renewAt time.Time
+	offers  offers
 	// abstainUntil gives a standby the time to take over from a relay that cannot store.
 	abstainUntil time.Time
+
+	// judged has the destinations in the lease table to which verdict applies.
+	judged  string
+	verdict verdict
 }
 
 // renewIfDue takes or renews the lease if it can, and begins or ends the term accordingly.
@@ -48,31 +56,117 @@ func (r *relay) renewIfDue(ctx context.Context) error {
 	if asked.Before(r.renewAt) {
 		return nil
 	}
-	values, err := r.db.first(ctx, r.table.renewSQL(r.me, r.o.Lease))
+	length, pause := r.o.Lease, r.o.Lease/4
+	lookInterval := min(standbyInterval, r.o.Lease/4)
+	if r.term != nil && r.offers.isDue(r.progressOfSinks(), r.host.IsPaused(), r.o.Lease, asked) {
+		r.host.Logger.Info("no sink accepts rows, so a standby may take the outbox over", "source", r.host.Name)
+		length, pause = 0, 2*lookInterval
+	}
+	hasLease, previous, err := r.renew(ctx, length)
 	if err != nil {
-		return fmt.Errorf("renew the lease: %w", err)
+		return err
 	}
-	if len(values) != 3 || values[2] != r.table.server { // a pooler has hidden a restart or a failover
-		return errChanged
-	}
-	hasLease := values[0] == "t"
-	previous := values[1]
 	until := asked.Add(r.o.Lease * 3 / 4)
 	goesOn := hasLease && previous == r.me && r.term != nil && r.term.Extend(until)
 	if !goesOn {
 		r.endTerm(ctx, callsTimeout)
 	}
+	if !hasLease && previous == r.me { // an operator has confirmed other destinations
+		_ = r.resign(ctx, 0) // the lease expires otherwise
+		previous = ""
+	}
 	if !hasLease {
 		r.holder = sinks.CleanReason(previous)
-		r.renewAt = asked.Add(min(standbyInterval, r.o.Lease/4))
+		r.renewAt = asked.Add(lookInterval)
 		return nil
 	}
 	r.holder = r.me
-	r.renewAt = asked.Add(r.o.Lease / 4)
 	if !goesOn {
-		r.term = r.host.Copies.Begin(until)
-		r.began = asked
-		r.terms++
+		if err := r.beginTerm(ctx, until); err != nil {
+			return err
+		}
+	}
+	r.renewAt = asked.Add(pause)
+	return nil
+}
+
+// renew runs renewSQL, and again if the lease table has other destinations than those that were judged.
+func (r *relay) renew(ctx context.Context, length time.Duration) (hasLease bool, previous string, err error) {
+	for range 2 {
+		values, err := r.db.first(ctx, r.table.renewSQL(r.me, length, r.judged, r.verdict))
+		if err != nil {
+			return false, "", fmt.Errorf("renew the lease: %w", r.explainLeaseTable(err))
+		}
+		if len(values) != 4 || values[2] != r.table.server { // a pooler has hidden a restart or a failover
+			return false, "", errChanged
+		}
+		hasLease, previous = values[0] == "t", values[1]
+		stored := values[3]
+		if hasLease {
+			stored = r.verdict.next
+		}
+		if stored == r.judged {
+			break
+		}
+		if err := r.judge(stored); err != nil {
+			return false, "", err
+		}
+		if hasLease {
+			break
+		}
+	}
+	return hasLease, previous, nil
+}
+
+// explainLeaseTable gives the remedy for a lease table that an ORM has made with short strings.
+func (r *relay) explainLeaseTable(err error) error {
+	if !hasCode(err, valueTooLong) {
+		return err
+	}
+	return newProblem(fmt.Sprintf("ALTER TABLE %s ALTER name TYPE text, ALTER holder TYPE text;",
+		shownTable(r.o.LeaseTable)), "a column of %s is too short", shownTable(r.o.LeaseTable))
+}
+
+// judge compares this weir's destinations with those in the lease table.
+func (r *relay) judge(stored string) error {
+	own := recorded{data: r.host.Data, source: r.host.Name}
+	isRecorded, err := own.has(stored)
+	if err != nil {
+		return fmt.Errorf("read the data directory: %w", err)
+	}
+	r.judged = stored
+	r.verdict = destinationsOf(r.o.Done, r.needs.sinks).judge(stored, isRecorded)
+	if r.verdict.difference == "" && slices.ContainsFunc(r.needs.sinks, func(s Sink) bool { return s.LacksAddress }) {
+		r.verdict.next = stored
+	}
+	if r.verdict.matches && !isRecorded {
+		if err := own.set(stored); err != nil {
+			r.host.Logger.Warn("cannot record the outbox's destinations, so a change will need a confirmation",
+				"source", r.host.Name, "error", err)
+		}
+	}
+	return nil
+}
+
+// progressOfSinks leaves out the sinks that accept everything, because they discard it.
+func (r *relay) progressOfSinks() (all []tracking.Progress) {
+	for _, p := range r.host.Copies.Progress() {
+		if !r.sinkNamed(p.Name).Discards {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+func (r *relay) beginTerm(ctx context.Context, until time.Time) error {
+	if err := r.recall(ctx); err != nil {
+		return fmt.Errorf("read the lease table: %w", r.explainLeaseTable(err))
+	}
+	r.term = r.host.Copies.Begin(until)
+	r.began = time.Now()
+	r.terms++
+	if r.latestNeeds.Load() != r.needs { // Source.SetSinks has come too early to end this term
+		r.term.End()
 	}
 	return nil
 }
@@ -83,13 +177,13 @@ func (r *relay) reviewTerm(ctx context.Context) {
 		return
 	}
 	why := r.term.Err()
-	// The old copy of a corrected row would block its key, and the new copy comes after the key's later rows.
-	if why == nil && r.survey.holdsSuperseded && time.Since(r.began) >= minRereadInterval {
-		why = errors.New("a row in the dead-letter queue has been updated")
+	if why == nil && r.window.isOutdated {
+		why = errors.New("a waiting row has been updated")
 	}
 	if why != nil {
 		r.host.Logger.Info("the outbox will be read again from its first row", "source", r.host.Name, "reason", why)
 		r.endTerm(ctx, callsTimeout)
+		r.renewAt = r.began.Add(minTermLength)
 	}
 }
 
@@ -103,14 +197,18 @@ func (r *relay) endTerm(ctx context.Context, patience time.Duration) {
 	defer cancel()
 	_ = r.host.Copies.AwaitCalls(ctx) // the rows of a later answer stay in the table
 	r.collect()
+	r.inherit()
+	r.collect() // a copy that has finished meanwhile is in neither
 	r.window.endTerm()
 	r.term = nil
 	r.renewAt = time.Time{}
-	r.forgetPolls()
+	r.offers.endTerm()
+	r.poller = poller{}
 	r.forgetSurvey()
 }
 
-// resign ends the term, finishes its rows and frees the lease. If it fails, the lease expires.
+// resign ends the term, finishes its rows, stores the state of the others and frees the lease. If it fails, the lease
+// expires.
 func (r *relay) resign(ctx context.Context, patience time.Duration) error {
 	r.endTerm(ctx, patience)
 	r.renewAt = time.Time{}
@@ -118,10 +216,10 @@ func (r *relay) resign(ctx context.Context, patience time.Duration) error {
 		return nil
 	}
 	r.holder = ""
-	r.finishAt = time.Time{}
 	finishErr := r.finish(ctx)
+	rememberErr := r.remember(ctx, time.Now())
 	_, err := r.db.each(ctx, r.table.releaseSQL(r.me), nil)
-	return errors.Join(finishErr, err)
+	return errors.Join(finishErr, rememberErr, err)
 }
 
 // handOver lets a standby take over at once, without duplicates.

@@ -64,9 +64,10 @@ func (o *Options) Declare(s *setting.Section) {
 	s.Text("lease_table", &o.LeaseTable, "weir_leases", "The table that says which weir relays, as name or schema.name.")
 	s.Time("lease", &o.Lease, 10*time.Second, "How long a relay may be silent before a standby takes over.").
 		Between(time.Second, time.Hour)
-	s.Time("poll", &o.Poll, 100*time.Millisecond, "How often to look for new rows.").Between(time.Millisecond, time.Hour)
-	s.Int("max_rows", &o.MaxRows, 50_000, "Maximum rows that are read and not yet confirmed. If that many keep failing, "+
-		"later rows are not read.").Between(1, 1_000_000)
+	s.Time("poll", &o.Poll, 100*time.Millisecond, "Longest pause between two looks for new rows. While rows keep coming, "+
+		"weir looks sooner.").Between(time.Millisecond, time.Hour)
+	s.Int("max_rows", &o.MaxRows, 50_000, "Maximum rows that are read and not yet confirmed by every sink. So it is how far "+
+		"a sink can be ahead of another.").Between(1, 1_000_000)
 }
 
 // DeclareGivenURL adds url_file and url_env to the section.

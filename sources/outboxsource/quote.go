@@ -68,3 +68,11 @@ func arrayOf[T any](items []T, kind string, value func(T) string) string {
 
 // null stands for NULL among texts. No text in PostgreSQL has this byte.
 const null = "\x00"
+
+// shownLiteral is like literal for SQL that a person reads.
+func shownLiteral(text string) string {
+	if strings.Contains(text, `\`) {
+		return literal(text)
+	}
+	return literal(text)[len("E"):]
+}

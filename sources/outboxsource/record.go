@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,19 +18,34 @@ import (
 )
 
 const (
-	// maxBodyBytes leaves room in a record for the headers and the envelope.
-	maxBodyBytes = record.MaxBytes - 2*storedhttp.Overhead
-	// maxValueBytes limits the value of one field, and maxFieldsBytes the names and values of all.
-	maxValueBytes  = 8 << 10
+	// headRoom is the part of a record that is left for the headers and the envelope.
+	headRoom     = 2 * storedhttp.Overhead
+	maxBodyBytes = record.MaxBytes - headRoom
+	// maxFieldsBytes limits the names and values of all fields.
 	maxFieldsBytes = storedhttp.MaxHeadBytes - 1<<10
 )
+
+// idScheme is what the lease table contributes to the ids of a table's rows; see docs/reference/format.md.
+type idScheme struct {
+	Salt    string       `json:"salt"`
+	Earlier *earlierRows `json:"earlier,omitempty"`
+}
+
+// earlierRows has those that waited when the salt was drawn. A sink may have had them under an id without one.
+type earlierRows struct {
+	OrderBy string `json:"order_by"`
+	Type    string `json:"type"`
+	Last    string `json:"last"`
+}
 
 // encoder makes records of rows. Each is a stored request in the envelope of a forwarded record, which can carry any
 // id. So every release that has hubs can read it.
 type encoder struct {
 	head      *uplink.Head
 	envelopes uplink.Envelopes
-	header    http.Header // reused for each row
+	// These are reused for each row.
+	header http.Header
+	prefix []byte
 }
 
 func newEncoder(host, source string) *encoder {
@@ -37,33 +53,47 @@ func newEncoder(host, source string) *encoder {
 	return &encoder{head: &uplink.Head{Origin: origin}, header: http.Header{}}
 }
 
-// wasUnsendable reports whether the row of the last call to encode becomes a dead letter.
-func (e *encoder) wasUnsendable() bool { return e.header[storedhttp.Unsendable] != nil }
+// encoding has what is the same for the rows of a fetch.
+type encoding struct {
+	table     *table
+	salt      string
+	bodyLimit int
+	// unreadable is why the fetch has left out the body, or "".
+	unreadable string
+}
 
-// encode returns the record for a row of fetchSQL, and the time of its creation, which is zero if it is unknown.
-func (e *encoder) encode(t *table, values [][]byte) (payload []byte, created time.Time, err error) {
+// encoded is a row as a record.
+type encoded struct {
+	payload      []byte
+	created      time.Time // zero if it is unknown
+	content      digest
+	isUnsendable bool // it becomes a dead letter
+}
+
+// encode returns the record for a row of fetchSQL.
+func (e *encoder) encode(how *encoding, values [][]byte) (result encoded, err error) {
+	t := how.table
 	body, err := bodyOf(t, values[bodyValue])
 	if err != nil {
-		return nil, time.Time{}, err
+		return encoded{}, err
 	}
 	e.setFields(t, values[firstField:])
-	if reason := whyUnsendable(t, values[keyValue], values[sizeValue], body); reason != "" {
+	if reason := whyUnsendable(how, values, body); reason != "" {
 		e.header[storedhttp.Unsendable] = []string{reason}
 		body = nil
+		result.isUnsendable = true
 	}
-	request, err := storedhttp.Encode(&storedhttp.Request{
+	envelope := uplink.Record{Head: e.head}
+	envelope.ID, result.content = idOf(how, values, body)
+	result.created = parseTime(values[createdValue])
+	if !result.created.IsZero() {
+		envelope.Appended = result.created.UnixNano()
+	}
+	e.prefix = e.envelopes.Append(e.prefix[:0], &envelope)
+	result.payload, err = storedhttp.EncodeAfter(e.prefix, &storedhttp.Request{
 		Method: http.MethodPost, Target: "/", Header: e.header, Body: body,
 	})
-	if err != nil {
-		return nil, time.Time{}, err
-	}
-	envelope := uplink.Record{Head: e.head, ID: idOf(t, values, body)}
-	created = parseTime(values[createdValue])
-	if !created.IsZero() {
-		envelope.Appended = created.UnixNano()
-	}
-	payload = make([]byte, 0, e.envelopes.Size(&envelope)+len(request))
-	return append(e.envelopes.Append(payload, &envelope), request...), created, nil
+	return result, err
 }
 
 func bodyOf(t *table, value []byte) ([]byte, error) {
@@ -77,76 +107,116 @@ func bodyOf(t *table, value []byte) ([]byte, error) {
 	return hex.AppendDecode(nil, value[len(prefix):])
 }
 
-// whyUnsendable returns the reason for the row's dead letter, or "". size is that of the body in the table.
-func whyUnsendable(t *table, key, size, body []byte) string {
+// whyUnsendable returns the reason for the row's dead letter, or "".
+func whyUnsendable(how *encoding, values [][]byte, body []byte) string {
+	t, size := how.table, values[sizeValue]
 	var fault string
 	switch {
+	case how.unreadable != "":
+		return fmt.Sprintf("%s cannot be read (%s): update or delete the row", t.nameOf(string(values[keyValue])),
+			ascii(how.unreadable))
 	case size == nil:
 		fault = "NULL"
 	case string(size) == "0":
 		fault = "empty"
-	case body == nil || len(body) > maxBodyBytes: // it can grow on its way to UTF-8
+	case body == nil || len(body) > how.bodyLimit: // it can grow on its way to UTF-8
 		stored, _ := strconv.Atoi(string(size))
-		fault = fmt.Sprintf("too large (it has %d bytes, and the limit is %d)", max(stored, len(body)), maxBodyBytes)
+		limit := "the limit"
+		if how.bodyLimit < maxBodyBytes {
+			limit = "the limit with this wab.max_bytes"
+		}
+		fault = fmt.Sprintf("too large (it has %d bytes, and %s is %d)", max(stored, len(body)), limit, how.bodyLimit)
 	default:
 		return ""
 	}
-	return fmt.Sprintf("in the row with %+q = %+.100q, the column %+q is %s: update or delete the row", t.key.Name, key,
+	return fmt.Sprintf("in %s, the column %+q is %s: update or delete the row", t.nameOf(string(values[keyValue])),
 		t.body.Name, fault)
 }
 
-// setFields leaves out the values that no header can hold. If they are too long together, it leaves out the longest.
+// setFields makes the header of a row. If the values are too long together, it leaves out the longest, and says so.
 func (e *encoder) setFields(t *table, values [][]byte) {
 	clear(e.header)
 	if t.hasJSONBody() {
 		e.header["Content-Type"] = []string{"application/json"}
 	}
-	texts := make([]string, len(values))
+	texts := make([]string, len(values)) // as they are stored
+	isPlain := func(i int) bool { return len(texts[i]) == len(values[i]) }
 	size := 0
 	for i, f := range t.fields {
 		texts[i] = string(values[i])
-		if values[i] != nil && storedhttp.ValidValue(texts[i]) {
-			e.header[f.header] = texts[i : i+1]
-			size += len(f.header) + len(texts[i])
+		if !storedhttp.ValidValue(texts[i]) {
+			texts[i] = storedhttp.QuotedColumn(f.header, texts[i]) // it is always longer
 		}
+		size += len(f.header) + len(storedhttp.Columns) + len(texts[i])
 	}
+	var others []string
+	var leftOut []int
 	for size > maxFieldsBytes {
-		longest, most := "", -1
-		for _, f := range t.fields {
-			if value := e.header[f.header]; value != nil && len(value[0]) > most {
-				longest = f.header
-				most = len(value[0])
+		longest := 0
+		for i := range texts {
+			if len(texts[i]) > len(texts[longest]) {
+				longest = i
 			}
 		}
-		delete(e.header, longest)
-		size -= len(longest) + most
+		size -= len(texts[longest])
+		texts[longest] = ""
+		leftOut = append(leftOut, longest)
+		others = append(others, t.fields[longest].header)
+	}
+	for i, f := range t.fields {
+		switch {
+		case values[i] == nil || slices.Contains(leftOut, i):
+		case isPlain(i):
+			e.header[f.header] = texts[i : i+1]
+		default:
+			others = append(others, texts[i])
+		}
+	}
+	if others != nil {
+		e.header[storedhttp.Columns] = others
 	}
 }
 
-// idOf returns an id that depends on the row alone. Receivers store it, so its definition in docs/reference/outbox.md
-// must never change.
-func idOf(t *table, values [][]byte, body []byte) record.ID {
+// appendParts appends each part after its length.
+func appendParts(dst []byte, parts ...string) []byte {
+	for _, part := range parts {
+		dst = binary.LittleEndian.AppendUint32(dst, uint32(len(part)))
+		dst = append(dst, part...)
+	}
+	return dst
+}
+
+// idOf returns an id that is the same on every weir. Receivers store it, so its definition in docs/reference/outbox.md
+// must never change. content depends on the body, but not on xmin.
+func idOf(how *encoding, values [][]byte, body []byte) (id record.ID, content digest) {
+	t := how.table
 	// The key and the body can both be used again, so something must tell the new row from the old one.
 	var birth string
+	hasXmin := false
 	switch {
 	case values[createdValue] != nil:
 		birth = strings.TrimSuffix(string(values[createdValue]), "+00")
 	case t.key.isInteger():
 		birth = string(values[xminValue])
+		hasXmin = true
 	default:
 		birth = string(values[orderValue])
 	}
-	head := make([]byte, 0, 128)
-	for _, part := range [...]string{"weir-outbox-1", t.name, string(values[keyValue]), birth} {
-		head = binary.LittleEndian.AppendUint32(head, uint32(len(part)))
-		head = append(head, part...)
+	head := make([]byte, 0, 256)
+	if string(values[earlierValue]) == "t" {
+		head = appendParts(head, "weir-outbox-1")
+	} else {
+		head = appendParts(head, "weir-outbox-2", t.database, how.salt)
 	}
 	hash := sha256.New()
-	hash.Write(head)
+	hash.Write(appendParts(head, t.name, string(values[keyValue]), birth))
 	hash.Write(body)
-	var id record.ID
 	hash.Sum(id[:0])
-	return id
+	if hasXmin {
+		sum := sha256.Sum256(body)
+		return id, digest(sum[:])
+	}
+	return id, digest(id[:])
 }
 
 // parseTime reads a timestamp as the server prints it after the preamble. One without a time zone counts as UTC. The

@@ -3,7 +3,6 @@ package outboxsource
 import (
 	"bytes"
 	"maps"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,7 +14,7 @@ import (
 
 // fetched returns a row of fetchSQL for the table of the manual.
 func fetched(changes map[int]string) (values [][]byte) {
-	texts := []string{"12", "734", "2026-03-04 05:06:07.8+00", null, "2", "{}", "12", "cart", "paid", null}
+	texts := []string{"12", "734", "2026-03-04 05:06:07.8+00", null, "t", "2", "{}", "12", "cart", "paid", null}
 	for i, text := range texts {
 		if changed, isChanged := changes[i]; isChanged {
 			text = changed
@@ -31,7 +30,8 @@ func fetched(changes map[int]string) (values [][]byte) {
 
 func decode(t *testing.T, tb *table, values [][]byte) (uplink.Record, *storedhttp.Request) {
 	t.Helper()
-	payload, _, err := newEncoder("host", "outbox").encode(tb, values)
+	e, err := newEncoder("host", "outbox").encode(&encoding{table: tb, salt: "SALT", bodyLimit: maxBodyBytes}, values)
+	payload := e.payload
 	if err != nil || len(payload) > record.MaxBytes {
 		t.Fatalf("%d bytes, %v", len(payload), err)
 	}
@@ -54,6 +54,16 @@ func TestTheIDOfARowNeverChanges(t *testing.T) {
 	}
 	if want := time.Date(2026, 3, 4, 5, 6, 7, 8e8, time.UTC); envelope.Appended != want.UnixNano() {
 		t.Errorf("the time is %v", time.Unix(0, envelope.Appended))
+	}
+}
+
+// This id was computed in the same way.
+func TestALaterRowHasAnIDOfItsDatabase(t *testing.T) {
+	tb := usualTable(t)
+	tb.database = "shop"
+	envelope, _ := decode(t, tb, fetched(map[int]string{earlierValue: "f"}))
+	if got := envelope.ID.String(); got != "sha256:f5be7b5549a2048098e5dd9da15abe09a49f458f3f6e0efc80bee73f006a9cdd" {
+		t.Errorf("the id is %s", got)
 	}
 }
 
@@ -86,23 +96,25 @@ func TestWhatTellsTwoRowsApart(t *testing.T) {
 	}
 }
 
-func TestValuesThatNoHeaderCanHoldAreLeftOut(t *testing.T) {
-	long := strings.Repeat("x", maxValueBytes)
-	for name, c := range map[string]struct {
-		changes map[int]string
-		want    string
-	}{
-		"NULL":          {nil, "Aggregate Content-Type Id Type"},
-		"a line break":  {map[int]string{firstField + 1: "a\nb"}, "Content-Type Id Type"},
-		"invalid UTF-8": {map[int]string{firstField + 2: "\xe9"}, "Aggregate Content-Type Id"},
-		"too long in their sum": {
-			map[int]string{firstField: long[1:], firstField + 1: long[1:], firstField + 2: long, firstField + 3: long[1:]},
-			"Aggregate Content-Type Created_at Id",
-		},
+func TestAValueIsStoredWholeOrMarkedAsLeftOut(t *testing.T) {
+	const left = "(left out)"
+	long := strings.Repeat("x", maxFieldsBytes/2)
+	for _, c := range []struct{ aggregate, kind, wantAggregate, wantKind string }{
+		{null, "", null, ""},
+		{"a\nb", "\xe9=\"", "a\nb", "\xe9=\""},
+		{long, "paid", long, "paid"},
+		{long, long + "x", long, left},
+		{strings.Repeat("\x01", maxFieldsBytes/2), long + long, left, left},
 	} {
-		_, request := decode(t, usualTable(t), fetched(c.changes))
-		if got := strings.Join(slices.Sorted(maps.Keys(request.Header)), " "); got != c.want {
-			t.Errorf("%s: the headers are %s, want %s", name, got, c.want)
+		_, request := decode(t, usualTable(t), fetched(map[int]string{firstField + 1: c.aggregate, firstField + 2: c.kind}))
+		for name, want := range map[string]string{"Aggregate": c.wantAggregate, "Type": c.wantKind, "Id": "12"} {
+			got, state := storedhttp.Column(request.Header, name)
+			got = map[storedhttp.ColumnState]string{
+				storedhttp.ColumnMissing: null, storedhttp.ColumnPresent: got, storedhttp.ColumnLeftOut: left,
+			}[state]
+			if got != want {
+				t.Errorf("%s is %.20q, want %.20q", name, got, want)
+			}
 		}
 	}
 }

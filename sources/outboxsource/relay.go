@@ -8,17 +8,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/engine/tracking"
 )
 
-const (
-	// inspectInterval is how soon the relay notices a change of rights, indexes or statistics.
-	inspectInterval = 5 * time.Second
-	// finishRows limits the rows of one statement that deletes or marks.
-	finishRows = 5000
-)
+// inspectInterval is how soon the relay notices a change of rights, indexes or statistics.
+const inspectInterval = 5 * time.Second
 
 // relay does the work of a Source, one step at a time. One goroutine uses it.
 type relay struct {
@@ -28,26 +25,71 @@ type relay struct {
 	db       *database
 	progress func() // is called within a long step
 
+	// Another goroutine stores latestNeeds. The next step applies it, as needs.
+	latestNeeds atomic.Pointer[needs]
+	needs       *needs
+
 	table     *table // nil while a problem keeps it from being relayed
 	identity  string // of the table that the window's rows are from
 	inspectAt time.Time
 	window    *window
 	tenure
+	recollection
+	poller
 	reader
+	finisher
 	gauges
-
-	// finishAt is in the future after a lock has kept rows from being finished.
-	finishAt time.Time
-	finished uint64
 }
 
 func newRelay(o *Options, host Host, me string, progress func()) *relay {
-	return &relay{
-		o: o, host: host, me: me, progress: progress,
-		db:     &database{login: o.login(), preamble: preambleFor(lockTimeout(o))},
-		window: newWindow(o.MaxRows),
-		reader: reader{encoder: newEncoder(host.Hostname, host.Name), fetchRows: maxFetchRows},
+	r := &relay{
+		o: o, host: host, me: me, progress: progress, needs: &needs{},
+		db:           &database{login: o.login(), preamble: preambleFor(lockTimeout(o))},
+		window:       newWindow(o.MaxRows),
+		recollection: recollection{inherited: memory{}},
+		finisher:     finisher{finishSize: newStatementSize(finishRows)},
+		reader: reader{
+			encoder: newEncoder(host.Hostname, host.Name), fetchSize: newStatementSize(maxFetchRows),
+			timedOut: map[version]error{},
+		},
 	}
+	r.latestNeeds.Store(r.needs.with(host.Sinks))
+	return r
+}
+
+// applyNeeds follows a change of the sinks. The copies of the present term may lack a column.
+func (r *relay) applyNeeds(ctx context.Context) error {
+	latest := r.latestNeeds.Load()
+	if latest == r.needs {
+		return nil
+	}
+	r.endTerm(ctx, callsTimeout)
+	before := r.needs
+	r.needs = latest
+	if err := r.judge(r.judged); err != nil {
+		r.needs = before
+		return err
+	}
+	var ids []sinkID
+	for i, name := range r.host.Copies.Sinks() {
+		ids = append(ids, r.sinkNamed(name).id())
+		if r.sinkIDs != nil { // a sink that gets another target continues, as it does with pushes
+			r.inherited.rename(r.sinkIDs[i], ids[i])
+		}
+	}
+	r.sinkIDs = ids
+	r.inspectAt = time.Time{}
+	r.renewAt = time.Time{}
+	return nil
+}
+
+func (r *relay) sinkNamed(name string) Sink {
+	for _, s := range r.needs.sinks {
+		if s.Name == name {
+			return s
+		}
+	}
+	return Sink{Name: name}
 }
 
 // lockTimeout is short enough for the lease to be renewed while a migration locks the table.
@@ -56,6 +98,9 @@ func lockTimeout(o *Options) time.Duration { return min(time.Second, o.Lease/8) 
 // step does what is due. It reads no further rows once stop is closed.
 func (r *relay) step(ctx context.Context, stop <-chan struct{}) error {
 	r.collect()
+	if err := r.applyNeeds(ctx); err != nil {
+		return err
+	}
 	if !time.Now().Before(r.inspectAt) {
 		if err := r.inspect(ctx); err != nil {
 			return err
@@ -65,10 +110,13 @@ func (r *relay) step(ctx context.Context, stop <-chan struct{}) error {
 	if err := r.renewIfDue(ctx); err != nil {
 		return err
 	}
-	if err := r.finish(ctx); err != nil {
+	if err := r.finishIfDue(ctx); err != nil {
 		return err
 	}
 	if r.term != nil {
+		if err := r.rememberIfDue(ctx); err != nil {
+			return err
+		}
 		if err := r.poll(ctx, stop); err != nil {
 			return err
 		}
@@ -79,15 +127,16 @@ func (r *relay) step(ctx context.Context, stop <-chan struct{}) error {
 // nextStep returns when something is due.
 func (r *relay) nextStep() time.Time {
 	next := earlier(r.inspectAt, r.renewAt)
-	if r.term != nil {
-		next = earlier(next, r.pollAt)
+	if at, isDue := r.finishDueAt(); isDue {
+		next = earlier(next, at)
 	}
-	return next
-}
-
-// isUrgent reports whether the next step should not wait for its time.
-func (r *relay) isUrgent() bool {
-	return r.term != nil && (r.term.Err() != nil || r.canReadOn())
+	if r.term == nil {
+		return next
+	}
+	if r.term.Err() != nil || r.window.isOutdated || r.canReadOn() {
+		return time.Time{}
+	}
+	return earlier(next, earlier(r.pollAt, r.rememberAt))
 }
 
 // collect notes what the sinks have confirmed.
@@ -104,10 +153,7 @@ func (r *relay) inspect(ctx context.Context) error {
 	var p *problem
 	switch {
 	case err == nil:
-		t, p = newTable(r.o, c)
-		if p == nil {
-			p = t.checkOrderColumns(r.o, r.host.OrderColumns())
-		}
+		t, p = newTable(r.o, c, r.needs)
 	case hasCode(err, insufficientPrivilege) && len(schemasOf(r.o)) > 0:
 		p = r.schemaProblem()
 	case hasCode(err, lockNotAvailable) && r.table != nil: // a migration must not cost the lease
@@ -128,6 +174,8 @@ func (r *relay) inspect(ctx context.Context) error {
 		r.endTerm(ctx, callsTimeout)
 		r.window = newWindow(r.o.MaxRows)
 		r.identity = t.identity()
+		clear(r.inherited)
+		clear(r.timedOut)
 	}
 	r.table = t
 	r.inspectAt = time.Now().Add(inspectInterval)
@@ -153,68 +201,66 @@ func (r *relay) schemaProblem() *problem {
 	return newProblem(strings.Join(grants, " "), "the role %s may not use the schema of a table", shown(role))
 }
 
-// finish deletes or marks the confirmed rows. That needs no lease.
-func (r *relay) finish(ctx context.Context) error {
-	for len(r.window.finishing) > 0 && !time.Now().Before(r.finishAt) {
-		rows := r.window.finishing[:min(len(r.window.finishing), finishRows)]
-		n, err := r.db.each(ctx, r.table.finishSQL(rows), nil)
-		if hasCode(err, lockNotAvailable) { // one locked row must not stop the others from being read
-			r.finishAt = time.Now().Add(4 * lockTimeout(r.o))
-			return nil
-		}
-		if err == nil && n < len(rows) {
-			err = r.checkFinished(ctx, rows)
-		}
-		if err != nil {
-			return fmt.Errorf("finish delivered rows: %w", err)
-		}
-		r.finishAt = time.Time{}
-		r.finished += uint64(n)
-		r.window.finished(len(rows))
-		r.progress()
-	}
-	return nil
-}
-
-// checkFinished fails if rows are as they were after they have been finished, because they would be sent without end.
-func (r *relay) checkFinished(ctx context.Context, rows []*row) error {
-	left, err := r.db.first(ctx, r.table.unfinishedSQL(rows))
-	if err == nil && left != nil {
-		return newProblem("", "a trigger or a rule keeps delivered rows of %s from being deleted or marked: exempt "+
-			"weir's role from it", shownTable(r.o.Table))
-	}
-	return err
-}
-
 // describe returns the status after a step that has succeeded, and survey.oldest.
 func (r *relay) describe(now time.Time) (stats Status, oldest time.Time) {
 	stats = Status{
 		Table: r.o.Table, Role: RoleStandby, Name: r.me, Holder: r.holder, MaxRows: r.o.MaxRows,
 		EstimatedRows: r.estimatedRows(), UnseenRows: r.unseenRows,
-		ReadRows: r.read, FinishedRows: r.finished, Terms: r.terms,
+		ReadRows: r.readRows, FinishedRows: r.finished, Terms: r.terms,
+	}
+	if r.holder == r.me {
+		stats.Role = RoleRelaying
 	}
 	if r.table != nil {
 		stats.Warnings = r.table.warnings
 		stats.MissingIndex = r.table.missingIndex
+		stats.SetLogged = r.table.setLogged
 	}
-	if !r.finishAt.IsZero() {
-		stats.Warnings = append(slices.Clip(stats.Warnings), "another transaction locks delivered rows, so they are "+
-			"still in the table: end that transaction")
+	if r.table != nil && r.verdict.difference != "" {
+		p := newProblem(r.table.confirmSQL(r.o, r.verdict.next), "%s. If the addresses differ only between instances, set "+
+			"the same destination in each sink. If this weir is meant to take the rows instead", r.verdict.difference)
+		stats.Problem, stats.Remedy = explain(p)
+	}
+	if r.isTableLocked {
+		stats.Warnings = append(slices.Clip(stats.Warnings), "another transaction locks the table, so delivered rows are "+
+			"still in it: end that transaction")
 	}
 	if r.term == nil {
 		return stats, time.Time{}
 	}
+	if r.rememberErr != "" {
+		stats.Warnings = append(slices.Clip(stats.Warnings), "a restart would send some rows again, because weir cannot "+
+			r.rememberErr)
+	}
 	r.surveyIfDue(now)
-	stats.Role = RoleRelaying
 	stats.OpenRows = r.survey.open
 	stats.HeldRows = r.survey.held
 	stats.DeadRows = r.survey.dead
 	stats.UnsendableRows = r.survey.unsendable
-	stats.PollSeconds = r.pollTime.Seconds()
-	if r.hasUnread && r.window.isStuck(now) {
-		stats.Limit = r.window.limit()
+	stats.KeptRows = r.survey.kept
+	if stats.KeptRows > 0 {
+		stats.KeptReason = r.keptReason
 	}
+	for _, p := range r.sinkProgress {
+		stats.Sinks = append(stats.Sinks, SinkRows{Name: p.Name, Waiting: int64(p.Open+p.Held) + r.unreadRows()})
+	}
+	stats.PollSeconds = r.pollTime.Seconds()
+	stats.Limit = r.limit(now)
 	return stats, r.survey.oldest
+}
+
+// limit implements Status.Limit.
+func (r *relay) limit(now time.Time) string {
+	const stuckAfter = time.Second
+	switch {
+	case !r.lacksRoom || now.Sub(r.window.movedAt) < stuckAfter:
+		return ""
+	case r.window.room() <= 0:
+		return "max_rows"
+	case r.term.Room().Bytes <= 0:
+		return fmt.Sprintf("%d MiB", r.host.Copies.Window().Bytes>>20)
+	}
+	return ""
 }
 
 // unfinished returns the copies that a sink has yet to confirm.

@@ -6,7 +6,7 @@ const (
 	RoleStarting = "starting"
 	// RoleRelaying means that this weir holds the lease, and reads rows.
 	RoleRelaying = "relaying"
-	// RoleStandby means that another weir holds the lease.
+	// RoleStandby means that another weir holds the lease, or that this one may not take it, for the reason in Problem.
 	RoleStandby = "standby"
 	// RoleFailing means that this weir reads no rows, for the reason in Problem.
 	RoleFailing = "failing"
@@ -21,7 +21,7 @@ type Status struct {
 	Name string `json:"name"`
 	// Holder is the Name of the weir that holds the lease. It is empty while this weir is starting or failing.
 	Holder string `json:"holder,omitempty"`
-	// Problem is one line that says why the role is failing. It ends with Remedy, if there is one.
+	// Problem is one line that says why this weir cannot relay. It ends with Remedy, if there is one.
 	Problem string `json:"problem,omitempty"`
 	// Remedy is the SQL that solves the problem, if SQL can.
 	Remedy string `json:"remedy,omitempty"`
@@ -29,6 +29,8 @@ type Status struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// MissingIndex is the CREATE INDEX statement for the polls, if no index serves them.
 	MissingIndex string `json:"missing_index,omitempty"`
+	// SetLogged is the ALTER TABLE statement for a table that a crash of the server would empty.
+	SetLogged string `json:"set_logged,omitempty"`
 
 	// EstimatedRows is how many rows wait in the table, whether or not weir has read them. It is exact if the last poll
 	// saw them all, and otherwise comes from the server's statistics. A standby has it too.
@@ -40,13 +42,19 @@ type Status struct {
 	OpenRows int `json:"open_rows"`
 	HeldRows int `json:"held_rows"`
 	DeadRows int `json:"dead_rows"`
-	// UnsendableRows counts those of DeadRows whose body is NULL, empty or too large.
+	// UnsendableRows counts those of DeadRows that cannot be read, or whose body is NULL, empty or too large.
 	UnsendableRows int `json:"unsendable_rows,omitempty"`
+	// KeptRows counts the rows that every sink has, but that the database refuses to delete or mark. KeptReason names the
+	// last of them. Only the admin socket shows it, because it can quote a row.
+	KeptRows   int    `json:"kept_rows,omitempty"`
+	KeptReason string `json:"kept_reason,omitempty"`
+	// Sinks has an element for each sink of the source. It is empty at a standby.
+	Sinks []SinkRows `json:"sinks,omitempty"`
 	// PollSeconds is how long the last poll took to list the keys. It is 0 at a standby.
 	PollSeconds float64 `json:"poll_seconds"`
 
 	// Limit is set while later rows are not read, because too many are unconfirmed and none was confirmed in the last
-	// second. It names the limit: "max_rows", or "256 MiB".
+	// second. It names the limit: "max_rows", or a size such as "256 MiB".
 	Limit string `json:"limit,omitempty"`
 	// MaxRows is the setting max_rows.
 	MaxRows int `json:"max_rows"`
@@ -67,6 +75,12 @@ type Status struct {
 	// Queries counts the round trips to the database, and Errors the attempts that failed.
 	Queries uint64 `json:"queries"`
 	Errors  uint64 `json:"errors"`
+}
+
+// SinkRows counts the rows that wait for one sink, whether or not weir has read them, except its dead letters.
+type SinkRows struct {
+	Name    string `json:"name"`
+	Waiting int64  `json:"waiting_rows"`
 }
 
 // Rest counts the rows of one outbox that were committed before a mark, and are still in the table.

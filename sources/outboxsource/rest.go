@@ -13,6 +13,9 @@ import (
 // answerTimeout is how long Rest waits for a relay that is busy.
 const answerTimeout = 2 * time.Second
 
+// maxRestRows limits Rest.Waiting.
+const maxRestRows = 4000
+
 // question asks the relay's goroutine for an Rest.
 type question struct {
 	mark   *string
@@ -55,9 +58,12 @@ func (r *relay) countRest(ctx context.Context, rest *Rest) error {
 	if err != nil {
 		return err
 	}
-	t, p := newTable(r.o, c)
+	t, p := newTable(r.o, c, r.needs)
 	if p != nil {
 		return p
+	}
+	if r.verdict.difference != "" {
+		return errors.New("this weir may not relay the table, because " + r.verdict.difference)
 	}
 	if t.identity() != r.identity {
 		return errors.New("the server has changed")
@@ -76,11 +82,14 @@ func (r *relay) countRest(ctx context.Context, rest *Rest) error {
 		}
 	}
 	rest.IsStandby = r.term == nil
-	_, err = r.db.each(ctx, t.listUpToSQL(*rest.Mark, len(states)+windowRows), func(values [][]byte) error {
+	_, err = r.db.each(ctx, t.listUpToSQL(*rest.Mark, len(states)+len(r.window.kept)+maxRestRows), func(values [][]byte) error {
 		known := r.window.present[string(values[0])]
 		state, isHeld := states[known]
 		switch {
-		case known == nil || known.xmin != string(values[1]) || !isHeld:
+		case known == nil || known.xmin != string(values[1]):
+			rest.Waiting++
+		case known.wasKept: // every sink has it
+		case !isHeld:
 			rest.Waiting++
 		case state == tracking.Dead:
 			rest.Dead++

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,9 +19,7 @@ import (
 
 const (
 	// handoverTimeout limits a stop, in which the relay awaits its requests, finishes their rows and frees the lease.
-	handoverTimeout = 2 * time.Second
-	// finishDelay limits how long confirmed rows wait for their delete, and so the duplicates after a crash.
-	finishDelay = 100 * time.Millisecond
+	handoverTimeout = 6 * time.Second
 	// After a failure, the relay waits for minBackoff, and twice as long after each further one.
 	minBackoff = 100 * time.Millisecond
 	maxBackoff = time.Second
@@ -70,6 +69,16 @@ func (s *Source) Close() error {
 	return nil
 }
 
+// SetSinks must be called before the sinks get other settings. It withdraws the copies, if those could lack something.
+// Calls must not overlap.
+func (s *Source) SetSinks(sinks []Sink) {
+	before := s.relay.latestNeeds.Load()
+	if !reflect.DeepEqual(before.sinks, sinks) {
+		s.relay.latestNeeds.Store(before.with(sinks))
+		s.relay.host.Copies.End()
+	}
+}
+
 // Stats returns the present state. It does no I/O.
 func (s *Source) Stats() Status {
 	s.mu.Lock()
@@ -107,7 +116,7 @@ func (s *Source) Run(ctx context.Context) error {
 		if err == nil {
 			failures = 0
 			s.publish(nil)
-			s.await(ctx, queries, r.nextStep(), nil)
+			s.await(ctx, queries, r.nextStep, nil)
 			continue
 		}
 		r.inspectAt = time.Time{}
@@ -116,9 +125,10 @@ func (s *Source) Run(ctx context.Context) error {
 		}
 		backoff := min(minBackoff<<min(failures, 10), maxBackoff, r.o.Lease/4)
 		failures++
-		s.await(ctx, queries, later(time.Now().Add(backoff), r.abstainUntil), err)
+		retryAt := later(time.Now().Add(backoff), r.abstainUntil)
+		s.await(ctx, queries, func() time.Time { return retryAt }, err)
 	}
-	r.handOver(queries, stopTimeout()*3/4)
+	r.handOver(queries, stopTimeout()/2)
 	return nil
 }
 
@@ -147,12 +157,13 @@ func (s *Source) step(ctx, queries context.Context) error {
 	return r.step(queries, ctx.Done())
 }
 
-// await returns at a time, or earlier if the sinks have made room for much. failure is that of the last step, or nil.
-func (s *Source) await(ctx, queries context.Context, until time.Time, failure error) {
+// await returns at a time, which the sinks' confirmations may change. failure is that of the last step, or nil.
+func (s *Source) await(ctx, queries context.Context, until func() time.Time, failure error) {
 	r := s.relay
-	timer := time.NewTimer(time.Until(until))
+	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for failure != nil || !r.isUrgent() {
+	for {
+		timer.Reset(max(time.Until(until()), 0))
 		select {
 		case <-ctx.Done():
 			return
@@ -160,11 +171,6 @@ func (s *Source) await(ctx, queries context.Context, until time.Time, failure er
 			return
 		case <-r.host.Copies.Changed():
 			r.collect()
-			canFinish := failure == nil && len(r.window.finishing) > 0 && r.finishAt.IsZero()
-			if soon := time.Now().Add(finishDelay); canFinish && soon.Before(until) {
-				until = soon
-				timer.Reset(finishDelay)
-			}
 		case q := <-s.questions:
 			q.answer <- r.answer(queries, q.mark, failure)
 			if q.mark == nil && failure == nil { // a wait has begun, and need not last until the next poll
@@ -199,6 +205,8 @@ func (s *Source) publish(failure error) {
 		log.Warn("cannot relay the outbox; retrying", append(attrs, "error", stats.Problem)...)
 	case stats.Role == RoleRelaying:
 		log.Info("relaying the outbox", attrs...)
+	case stats.Problem != "":
+		log.Warn("standing by, because the outbox has other destinations", append(attrs, "error", stats.Problem)...)
 	default:
 		log.Info("standing by while another weir relays the outbox", append(attrs, "holder", stats.Holder)...)
 	}

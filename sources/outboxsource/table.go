@@ -2,36 +2,33 @@ package outboxsource
 
 import (
 	"fmt"
-	"net/textproto"
 	"slices"
 	"strings"
-
-	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
-
-// maxHeaders leaves room for weir's own among the 256 fields of a stored request.
-const maxHeaders = 250
 
 // creationColumns are the names that Rails, Django, Prisma and Ecto give to the time of the insert.
 var creationColumns = []string{"created_at", "createdAt", "inserted_at"}
 
 // table is an outbox that can be relayed, as it was on one server at one time.
 type table struct {
-	name, leases string // with their schemas, and quoted
-	server       string
-	signature    string
+	name, leases     string // with their schemas, and quoted
+	server, database string
+	signature        string
 
 	key, order, body *column
 	done             *column // nil if rows are deleted
 	created          *column // nil if there is none
-	fields           []field
+	aggregate        *column // nil unless it is the order key of every sink that keeps an order
+	fields           []field // that are read
+
+	hasTriggers bool
+	// mayHaveBeenRelayed is false if no weir has ever used the lease table.
+	mayHaveBeenRelayed bool
 
 	warnings     []string
 	missingIndex string
+	setLogged    string // SQL, if a crash empties the table
 }
-
-// field is a column that a record carries as a header.
-type field struct{ column, header string }
 
 // problem is a reason not to relay, which lasts until someone changes the database or the configuration.
 type problem struct {
@@ -54,21 +51,29 @@ var errReadOnly = &problem{text: "the server is read-only, so no row could be fi
 
 // newTable returns the table, or the first reason why its rows must not be sent. Without the right to finish a row, for
 // example, every row would be sent again at each takeover.
-func newTable(o *Options, c *catalog) (*table, *problem) {
+func newTable(o *Options, c *catalog, n *needs) (*table, *problem) {
 	if c.ReadOnly {
 		return nil, errReadOnly
 	}
 	if p := checkExistence(o, c); p != nil {
 		return nil, p
 	}
-	t := &table{name: c.Outbox.Name, leases: c.Leases.Name, server: c.Server, signature: c.Outbox.Signature}
+	t := &table{
+		name: c.Outbox.Name, leases: c.Leases.Name, server: c.Server, database: c.Database, signature: c.Outbox.Signature,
+		hasTriggers: c.Outbox.HasTriggers, mayHaveBeenRelayed: !c.Leases.IsUnused,
+	}
 	if p := t.chooseColumns(o, c.Outbox); p != nil {
 		return nil, p
 	}
 	if p := checkRights(o, c, t.done); p != nil {
 		return nil, p
 	}
-	t.chooseFields(c.Outbox)
+	if p := t.chooseFields(o, c.Outbox, n); p != nil {
+		return nil, p
+	}
+	if c.Outbox.Unlogged != "" {
+		t.setLogged = "ALTER TABLE " + c.Outbox.Unlogged + " SET LOGGED;"
+	}
 	t.reviewOrder(o)
 	return t, nil
 }
@@ -193,49 +198,9 @@ func checkRights(o *Options, c *catalog, done *column) *problem {
 	return nil
 }
 
-// chooseFields makes a header of each column whose name allows that.
-func (t *table) chooseFields(r *relation) {
-	// weir itself acts on these headers.
-	taken := []string{"Content-Encoding", storedhttp.VerifiedID, storedhttp.Listed, storedhttp.Unsendable}
-	var omitted []string
-	for i := range r.Columns {
-		c := &r.Columns[i]
-		if c == t.body || c == t.done {
-			continue
-		}
-		header := textproto.CanonicalMIMEHeaderKey(c.Name)
-		isAllowed := storedhttp.ValidName(header) && storedhttp.Carried(header) && !slices.Contains(taken, header)
-		if !isAllowed || len(t.fields) == maxHeaders {
-			omitted = append(omitted, fmt.Sprintf("%q", c.Name))
-			continue
-		}
-		taken = append(taken, header)
-		t.fields = append(t.fields, field{column: c.Name, header: header})
-	}
-	if len(omitted) > 0 {
-		t.warnings = append(t.warnings, fmt.Sprintf("these columns are not available as {header.COLUMN}: %s. Rename "+
-			"those that a sink needs (docs/reference/outbox.md)", strings.Join(omitted[:min(len(omitted), 10)], ", ")))
-	}
-}
-
-// checkOrderColumns refuses an order key that no row can fill in, because such rows would be sent in any order.
-func (t *table) checkOrderColumns(o *Options, needed []OrderColumn) *problem {
-	for _, c := range needed {
-		header := textproto.CanonicalMIMEHeaderKey(c.Name)
-		isColumn := slices.ContainsFunc(t.fields, func(f field) bool { return f.header == header })
-		isOwnHeader := header == "Content-Type" && t.hasJSONBody()
-		if isColumn || isOwnHeader {
-			continue
-		}
-		var columns []string
-		for _, f := range t.fields {
-			columns = append(columns, f.column)
-		}
-		return newProblem("", "%s of sink %s has {header.%s}, which no column of %s provides, so events would arrive "+
-			"out of order. Name one of these columns there, and run weir reload: %s", c.Setting, c.Sink, c.Name,
-			shownTable(o.Table), strings.Join(columns, ", "))
-	}
-	return nil
+// nameOf names the row with that key in a sentence, in ASCII.
+func (t *table) nameOf(key string) string {
+	return fmt.Sprintf("the row with %+q = %+.100q", t.key.Name, key)
 }
 
 func (t *table) hasJSONBody() bool { return t.body.Base == "json" || t.body.Base == "jsonb" }

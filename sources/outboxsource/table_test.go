@@ -3,6 +3,7 @@ package outboxsource
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func usualOptions() *Options {
@@ -28,11 +29,36 @@ func usualCatalog() *catalog {
 }
 
 func usualTable(t *testing.T) *table {
-	tb, p := newTable(usualOptions(), usualCatalog())
+	tb, p := newTable(usualOptions(), usualCatalog(), &needs{allColumns: true})
 	if p != nil {
 		t.Fatal(p)
 	}
 	return tb
+}
+
+func TestOnlyTheKeyAndTheColumnsOfTheSinksAreRead(t *testing.T) {
+	byType := Sink{Columns: []string{"Type"}}
+	ordered := Sink{Columns: []string{"Aggregate"}, IsOrdered: true, OrderColumn: "Aggregate"}
+	for want, n := range map[string]*needs{
+		"id":                             needs{}.with([]Sink{{}}),
+		"id type":                        needs{}.with([]Sink{byType}).with([]Sink{{}}), // the old drain may still run
+		"id aggregate type, by a column": needs{}.with([]Sink{byType, ordered, ordered}),
+		"id aggregate":                   needs{}.with([]Sink{ordered, {IsOrdered: true}}),
+		"id aggregate type created_at":   needs{}.with([]Sink{{AllColumns: true}, ordered, {IsOrdered: true, OrderColumn: "Type"}}),
+	} {
+		tb, _ := newTable(usualOptions(), usualCatalog(), n)
+		var columns []string
+		for _, f := range tb.fields {
+			columns = append(columns, f.column)
+		}
+		got := strings.Join(columns, " ")
+		if tb.aggregate != nil {
+			got += ", by a column"
+		}
+		if got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
 }
 
 // cmd/weir/e2e/outbox runs the remedies on a server.
@@ -71,7 +97,7 @@ func TestEachProblemAndWarningIsNamed(t *testing.T) {
 		o, c := usualOptions(), usualCatalog()
 		change(o, c)
 		var got string
-		if tb, p := newTable(o, c); p != nil {
+		if tb, p := newTable(o, c, &needs{}); p != nil {
 			got = p.Error()
 		} else {
 			got = strings.Join(tb.warnings, " ") + tb.missingIndex
@@ -95,10 +121,12 @@ func TestTextStaysTextInSQL(t *testing.T) {
 // A key and its xmin can both come again after a crash, so a row is also recognized by the time of its creation.
 func TestAFinishedRowIsRecognizedByItsKeyItsXminAndItsTime(t *testing.T) {
 	finished := &row{version: version{key: "7", xmin: "801"}, created: "2026-01-02"}
-	got := usualTable(t).finishSQL([]*row{finished})
-	want := `E'{"801"}'::xid[], E'{"2026-01-02"}'::timestamp with time zone[]) d (k, x, c)`
-	if !strings.Contains(got, want) || !strings.Contains(got, `E'{"7"}'`) {
-		t.Errorf("got %s", got)
+	got := usualTable(t).finishSQL([]*row{finished}, time.Second)
+	want := `E'{"801"}'::xid[], E'{"2026-01-02"}'::timestamp with time zone[]) WITH ORDINALITY d (k, x, c, n)`
+	for _, part := range []string{want, `E'{"7"}'`, `o."id" = d.k`, "o.xmin = d.x", "IS NOT DISTINCT FROM d.c", serverID + " = "} {
+		if !strings.Contains(got, part) {
+			t.Errorf("%s is missing from %s", part, got)
+		}
 	}
 }
 
@@ -106,7 +134,7 @@ func TestAColumnThatExistsIsNotAdvisedAgain(t *testing.T) {
 	c := usualCatalog()
 	c.Outbox.column("id").Base = "uuid"
 	c.Outbox.Columns = append(c.Outbox.Columns, column{Name: "seq", Base: "bigint"})
-	_, p := newTable(usualOptions(), c)
+	_, p := newTable(usualOptions(), c, &needs{})
 	if p == nil || p.remedy != "" || !strings.Contains(p.text, `"seq", and restart weir`) {
 		t.Errorf("the problem is %v", p)
 	}

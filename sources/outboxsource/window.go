@@ -1,18 +1,18 @@
 package outboxsource
 
 import (
+	"slices"
 	"time"
 
 	"github.com/weir-agent/weir/engine/tracking"
 )
 
 const (
-	// windowRows is how many rows are on their way while the sinks keep confirming.
-	windowRows = 4000
-	// widenAfter is how long a full window may go without a confirmation.
-	widenAfter = time.Second
-	// maxHeldBytes limits the copies of the unconfirmed rows. The last fetch may exceed it.
-	maxHeldBytes = 256 << 20
+	// After a row could not be finished, the relay waits for minKeptPause before it tries again, and twice as long after
+	// each further attempt. An attempt has up to keptPerAttempt rows, because each may need a statement of its own.
+	minKeptPause   = 500 * time.Millisecond
+	maxKeptPause   = time.Minute
+	keptPerAttempt = 100
 )
 
 // version tells a row from a later one with the same key, and from itself after an update.
@@ -21,52 +21,60 @@ type version struct{ key, xmin string }
 // row is a row that has been read.
 type row struct {
 	version
-	created string    // as text, or null
-	since   time.Time // when it began to wait
+	created string // as text, or null
+	content digest // of its body; an update that leaves the body alone does not change it
 	number  tracking.Number
-	size    int    // of its copy
-	listing uint64 // the last one that had it
-	// isUnsendable is set if its body is NULL, empty or too large.
+	since   time.Time // when it began to wait
+	readAt  time.Time // zero if its copy continues from an earlier one
+	listing uint64    // the last one that had it
+	// isUnsendable is set if its copy has no body, and so becomes a dead letter.
 	isUnsendable bool
+	// wasKept is set once the database has refused to finish it.
+	wasKept bool
 }
 
 // window knows the rows that have been read, and decides how many more may be. It does no I/O.
 //
-//	a row is     in                 until
-//	unconfirmed  present, copies    every sink has confirmed it, it is gone from the table, or the term ends
-//	confirmed    present, finishing it has been deleted or marked
-//	superseded   copies             its copy is confirmed, or the term ends; the table has another version
+//	a row is     in present, and in  until
+//	unconfirmed  copies              every sink has confirmed it, it is gone from the table, or the term ends
+//	confirmed    finishing           it has been deleted or marked, or the database refuses that
+//	kept         kept                it is tried again, as confirmed
+//
+// If the table has another version of an unconfirmed row, the window is outdated and the term must end. The new copy
+// would otherwise come after the later rows of its aggregate.
 type window struct {
-	maxRows   int
-	present   map[string]*row // by key
-	copies    map[tracking.Number]*row
-	finishing []*row
-	bytes     int // of copies
-	listing   uint64
+	maxRows    int
+	present    map[string]*row // by key
+	copies     map[tracking.Number]*row
+	finishing  []*row
+	isOutdated bool
+	movedAt    time.Time // of the last confirmation or read
 
-	// The copies from firstRecent on are recent. Only those take up room, and there may be allowance of them.
-	firstRecent, next tracking.Number
-	recent, allowance int
-	movedAt           time.Time // of the last confirmation or read
+	kept        []*row
+	keptPause   time.Duration
+	retryKeptAt time.Time
+
+	listing    uint64
+	seenCopies int // by that listing
 }
 
 func newWindow(maxRows int) *window {
-	w := &window{maxRows: maxRows}
-	w.endTerm()
-	return w
+	return &window{maxRows: maxRows, present: map[string]*row{}, copies: map[tracking.Number]*row{}}
 }
 
 // endTerm forgets the copies. It keeps the confirmed rows, so that the next term does not send them again.
 func (w *window) endTerm() {
-	present := map[string]*row{}
-	for _, r := range w.finishing {
-		if w.present[r.key] == r {
-			present[r.key] = r
-		}
+	for _, r := range w.copies {
+		w.drop(r)
 	}
-	*w = window{
-		maxRows: w.maxRows, present: present, copies: map[tracking.Number]*row{}, finishing: w.finishing,
-		listing: w.listing, allowance: windowRows,
+	w.copies = map[tracking.Number]*row{}
+	w.isOutdated = false
+}
+
+// drop removes r from present, unless another version has taken its place.
+func (w *window) drop(r *row) {
+	if w.present[r.key] == r {
+		delete(w.present, r.key)
 	}
 }
 
@@ -74,95 +82,79 @@ func (w *window) endTerm() {
 func (w *window) add(r *row, now time.Time) {
 	w.present[r.key] = r
 	w.copies[r.number] = r
-	w.bytes += r.size
-	w.next = r.number + 1
-	w.recent++
 	w.movedAt = now
-}
-
-func (w *window) removeCopy(r *row) {
-	delete(w.copies, r.number)
-	w.bytes -= r.size
-	if r.number >= w.firstRecent {
-		w.recent--
-	}
 }
 
 // confirm notes the copies that need no sink any more.
 func (w *window) confirm(numbers []tracking.Number, now time.Time) {
 	for _, number := range numbers {
-		r := w.copies[number]
-		if r == nil {
+		if r := w.copies[number]; r != nil {
+			delete(w.copies, number)
+			w.finishing = append(w.finishing, r)
+			w.movedAt = now
+		}
+	}
+}
+
+// finished takes the first n rows out of finishing. stillThere has the present xmin of those that the database has kept,
+// by their index.
+func (w *window) finished(n int, stillThere map[int]string, now time.Time) {
+	for i, r := range w.finishing[:n] {
+		xmin, isKept := stillThere[i]
+		if !isKept {
+			w.drop(r)
+			if r.wasKept { // the cause may be gone for the others too
+				w.retryKeptAt = now
+				w.keptPause = 0
+			}
 			continue
 		}
-		w.removeCopy(r)
-		w.movedAt = now
-		w.allowance = windowRows
-		if !w.isSuperseded(r) {
-			w.finishing = append(w.finishing, r)
+		if len(w.kept) == 0 {
+			w.retryKeptAt = now.Add(max(w.keptPause, minKeptPause))
 		}
+		r.xmin = xmin
+		r.wasKept = true
+		w.kept = append(w.kept, r)
 	}
+	clear(w.finishing[:n])
+	w.finishing = w.finishing[n:]
 }
 
-func (w *window) isSuperseded(r *row) bool { return w.present[r.key] != r }
-
-// finished forgets the first n rows of finishing.
-func (w *window) finished(n int) {
-	for _, r := range w.finishing[:n] {
-		if !w.isSuperseded(r) {
-			delete(w.present, r.key)
-		}
-	}
-	w.finishing = append([]*row(nil), w.finishing[n:]...)
-}
-
-// limit returns the name of the limit that is reached, or "".
-func (w *window) limit() string {
-	switch {
-	case len(w.copies)+len(w.finishing) >= w.maxRows:
-		return "max_rows"
-	case w.bytes >= maxHeldBytes:
-		return "256 MiB"
-	}
-	return ""
-}
-
-// room returns how many rows may be read. open counts the copies that wait in the WAL; those in a dead-letter queue
-// take up no room.
-func (w *window) room(open int) int {
-	if w.limit() != "" {
-		return 0
-	}
-	free := w.maxRows - len(w.copies) - len(w.finishing)
-	return max(min(w.allowance-min(w.recent, open), free), 0)
-}
-
-func (w *window) isStuck(now time.Time) bool { return now.Sub(w.movedAt) >= widenAfter }
-
-// widenIfStuck makes room for half as many rows again, if the window is full and nothing is confirmed. The drain can
-// tell failing rows from an outage only by a later row that is accepted, so it must get one.
-func (w *window) widenIfStuck(open int, now time.Time) {
-	if w.room(open) > 0 || w.limit() != "" || !w.isStuck(now) {
+// retryKept makes some kept rows confirmed again, if that is due.
+func (w *window) retryKept(now time.Time) {
+	if len(w.kept) == 0 || now.Before(w.retryKeptAt) {
 		return
 	}
-	w.firstRecent = w.next
-	w.recent = 0
-	w.allowance = max(windowRows, len(w.copies)/2)
+	n := min(len(w.kept), keptPerAttempt)
+	w.finishing = append(w.finishing, w.kept[:n]...)
+	w.kept = slices.Clone(w.kept[n:])
+	w.keptPause = min(max(2*w.keptPause, minKeptPause), maxKeptPause)
+	w.retryKeptAt = now.Add(w.keptPause)
 }
 
-// beginListing must be called before the rows of a poll are passed to see.
-func (w *window) beginListing() { w.listing++ }
+// room returns how many more rows max_rows allows. It is negative while rows have passed a busy aggregate.
+func (w *window) room() int { return w.maxRows - len(w.present) }
 
-// see notes that the table has a version of a row, and reports whether that has been read. The copy of another version
-// is still sent, so that the row keeps its place in the order.
+// beginListing must be called before the rows of a poll are passed to see.
+func (w *window) beginListing() {
+	w.listing++
+	w.seenCopies = 0
+}
+
+// see notes that the table has a version of a row, and reports whether that has been read.
 func (w *window) see(key, xmin []byte) (isRead bool) {
 	r := w.present[string(key)]
-	switch {
-	case r == nil:
+	if r == nil {
 		return false
-	case r.xmin != string(xmin):
+	}
+	isUnconfirmed := w.copies[r.number] == r
+	if r.xmin != string(xmin) {
+		w.isOutdated = w.isOutdated || isUnconfirmed
 		delete(w.present, r.key)
 		return false
+	}
+	if isUnconfirmed && r.listing != w.listing {
+		w.seenCopies++
 	}
 	r.listing = w.listing
 	return true
@@ -170,8 +162,11 @@ func (w *window) see(key, xmin []byte) (isRead bool) {
 
 // unseen returns the unconfirmed rows that the present listing has not had.
 func (w *window) unseen() (rows []*row) {
+	if w.seenCopies == len(w.copies) {
+		return nil
+	}
 	for _, r := range w.copies {
-		if r.listing != w.listing && !w.isSuperseded(r) {
+		if r.listing != w.listing {
 			rows = append(rows, r)
 		}
 	}
@@ -181,8 +176,8 @@ func (w *window) unseen() (rows []*row) {
 // forget removes unconfirmed rows that are gone from the table, and returns their copies.
 func (w *window) forget(rows []*row) (numbers []tracking.Number) {
 	for _, r := range rows {
-		delete(w.present, r.key)
-		w.removeCopy(r)
+		w.drop(r)
+		delete(w.copies, r.number)
 		numbers = append(numbers, r.number)
 	}
 	return numbers
@@ -190,12 +185,10 @@ func (w *window) forget(rows []*row) (numbers []tracking.Number) {
 
 // survey is the state of the rows that have been read.
 type survey struct {
-	open, held, dead int
-	unsendable       int // among the dead
-	// oldest is since when the oldest row that is not dead has waited, or zero.
+	open, held, dead, kept int
+	unsendable             int // among the dead
+	// oldest is since when the oldest row that is neither dead nor kept has waited, or zero.
 	oldest time.Time
-	// holdsSuperseded is set if a dead-letter queue has the copy of a row that has changed since.
-	holdsSuperseded bool
 }
 
 func (w *window) survey(unfinished []tracking.Copy) (s survey) {
@@ -204,15 +197,18 @@ func (w *window) survey(unfinished []tracking.Copy) (s survey) {
 			s.oldest = r.since
 		}
 	}
+	s.kept = len(w.kept)
 	for _, r := range w.finishing {
-		waits(r)
+		if r.wasKept {
+			s.kept++
+		} else {
+			waits(r)
+		}
 	}
 	for _, c := range unfinished {
 		r := w.copies[c.Number]
 		switch {
 		case r == nil:
-		case w.isSuperseded(r):
-			s.holdsSuperseded = s.holdsSuperseded || c.State != tracking.Open
 		case c.State == tracking.Dead:
 			s.dead++
 			if r.isUnsendable {

@@ -11,97 +11,123 @@ import (
 
 var start = time.Unix(1_800_000_000, 0)
 
-// read adds n rows, whose keys are their numbers.
-func read(w *window, n int, now time.Time) (numbers []tracking.Number) {
-	for range n {
-		numbers = append(numbers, w.next)
-		w.add(&row{version: version{fmt.Sprint(w.next), "7"}, number: w.next, size: 100, since: now}, now)
+// read adds n rows to an empty window. Their keys are their numbers.
+func read(w *window, n int) (numbers []tracking.Number) {
+	for number := range tracking.Number(n) {
+		numbers = append(numbers, number)
+		w.add(&row{version: version{fmt.Sprint(number), "7"}, number: number, since: start.Add(time.Duration(number))}, start)
 	}
 	return numbers
 }
 
-func TestAStuckWindowWidensEachSecondUpToMaxRows(t *testing.T) {
-	w := newWindow(20_000)
-	var held []int
-	for now := start; w.limit() == ""; now = now.Add(widenAfter / 2) {
-		w.widenIfStuck(len(w.copies), now)
-		read(w, w.room(len(w.copies)), now)
-		held = append(held, len(w.copies))
+func sees(w *window, key, xmin string) bool { return w.see([]byte(key), []byte(xmin)) }
+
+func keysOf(rows []*row) (keys string) {
+	for _, r := range rows {
+		keys += r.key
 	}
-	if want := []int{4000, 4000, 8000, 8000, 12000, 12000, 18000, 18000, 20000}; !slices.Equal(held, want) {
-		t.Errorf("the window held %v, want %v", held, want)
-	}
+	return keys
 }
 
-func TestRowsFlowPastStuckOnesWithoutWideningAgain(t *testing.T) {
-	w := newWindow(50_000)
-	read(w, windowRows, start)
-	now := start.Add(widenAfter)
-	w.widenIfStuck(len(w.copies), now)
-	for range 5 {
-		room := w.room(len(w.copies))
-		if room != windowRows {
-			t.Fatalf("there is room for %d rows", room)
-		}
-		w.confirm(read(w, room, now), now)
-		w.finished(room)
-	}
-}
-
-func TestHeldRowsTakeNoRoomButCountForTheLimits(t *testing.T) {
-	w := newWindow(windowRows + 10)
-	numbers := read(w, windowRows, start)
-	if w.room(windowRows) != 0 || w.room(0) != 10 {
-		t.Errorf("room: %d while all are open, %d while all are held", w.room(windowRows), w.room(0))
-	}
-	w.confirm(numbers, start)
-	if w.room(0) != 10 {
-		t.Errorf("room: %d while all wait for their delete", w.room(0))
-	}
-	w.finished(windowRows)
-	w.add(&row{number: w.next, size: maxHeldBytes}, start)
-	if w.limit() != "256 MiB" || w.room(1) != 0 {
-		t.Errorf("limit %q, room %d", w.limit(), w.room(1))
-	}
-}
-
-func TestOnlyConfirmedRowsOutlastATerm(t *testing.T) {
+func TestARowTakesRoomUntilItIsFinished(t *testing.T) {
 	w := newWindow(10)
-	w.confirm(read(w, 2, start)[:1], start)
+	w.confirm(read(w, 4), start)
+	if w.room() != 6 {
+		t.Errorf("there is room for %d while four wait for their delete", w.room())
+	}
+	w.finished(3, map[int]string{1: "7"}, start)
+	if w.room() != 8 || keysOf(w.finishing) != "3" || keysOf(w.kept) != "1" {
+		t.Errorf("room %d, finishing %q, kept %q", w.room(), keysOf(w.finishing), keysOf(w.kept))
+	}
+}
+
+func TestOnlyConfirmedRowsAreFinishedOrOutlastATerm(t *testing.T) {
+	w := newWindow(10)
+	numbers := read(w, 3)
+	w.confirm([]tracking.Number{1, 1, 99}, start)
 	w.endTerm()
-	if !w.see([]byte("0"), []byte("7")) || w.see([]byte("1"), []byte("7")) || len(w.finishing) != 1 || w.bytes != 0 {
-		t.Errorf("%+v", w)
+	w.confirm(numbers, start) // of the term that has ended
+	if sees(w, "0", "7") || !sees(w, "1", "7") || keysOf(w.finishing) != "1" {
+		t.Errorf("finishing %q, present %v", keysOf(w.finishing), w.present)
 	}
 }
 
-func TestAChangedRowIsReadAgainAndItsOldCopyFinishesNothing(t *testing.T) {
+func TestAnUpdateOutdatesTheWindowUnlessEverySinkHasTheRow(t *testing.T) {
 	w := newWindow(10)
-	numbers := read(w, 3, start)
+	w.confirm(read(w, 2)[:1], start)
 	w.beginListing()
-	if w.see([]byte("0"), []byte("8")) || !w.see([]byte("1"), []byte("7")) {
-		t.Error("only the unchanged row should count as read")
+	if sees(w, "0", "8") || w.isOutdated {
+		t.Errorf("a confirmed row that is updated must only be read again")
 	}
-	if gone := w.forget(w.unseen()); !slices.Equal(gone, numbers[2:]) {
+	updated := &row{version: version{"0", "8"}, number: 2}
+	w.add(updated, start)
+	w.finished(1, nil, start)
+	if w.present["0"] != updated {
+		t.Error("the end of the old version has removed the new one")
+	}
+	if sees(w, "1", "8") || !w.isOutdated {
+		t.Error("an unconfirmed row that is updated must end the term")
+	}
+}
+
+func TestOnlyTheCopiesOfRowsThatAreGoneAreWithdrawn(t *testing.T) {
+	w := newWindow(10)
+	w.confirm(read(w, 4)[:1], start)
+	w.beginListing()
+	for _, key := range []string{"0", "1", "1", "2"} {
+		sees(w, key, "7")
+	}
+	if gone := w.forget(w.unseen()); !slices.Equal(gone, []tracking.Number{3}) || w.unseen() != nil {
 		t.Errorf("the copies %v are withdrawn", gone)
 	}
-	for state, want := range map[tracking.State]bool{tracking.Open: false, tracking.Held: true, tracking.Dead: true} {
-		if got := w.survey([]tracking.Copy{{Number: numbers[0], State: state}}); got.holdsSuperseded != want {
-			t.Errorf("state %d: %+v", state, got)
-		}
-	}
-	w.confirm(numbers, start)
-	if len(w.finishing) != 1 || w.finishing[0].key != "1" {
-		t.Errorf("%d rows would be deleted", len(w.finishing))
+	w.confirm([]tracking.Number{3}, start)
+	if keysOf(w.finishing) != "0" {
+		t.Errorf("the rows %q would be deleted", keysOf(w.finishing))
 	}
 }
 
-func TestTheOldestRowIsNotADeadOne(t *testing.T) {
+func TestAKeptRowIsNotReadAgainAndIsTriedLessAndLessOften(t *testing.T) {
 	w := newWindow(10)
-	var copies []tracking.Copy
-	for i, state := range []tracking.State{tracking.Dead, tracking.Held, tracking.Open} {
-		copies = append(copies, tracking.Copy{Number: read(w, 1, start.Add(time.Duration(i)))[0], State: state})
+	w.confirm(read(w, 1), start)
+	w.finished(1, map[int]string{0: "8"}, start) // a trigger has updated it instead
+	var tries []time.Duration
+	for now := start; len(tries) < 5; now = now.Add(minKeptPause) {
+		w.retryKept(now)
+		if len(w.finishing) > 0 {
+			tries = append(tries, now.Sub(start))
+			w.finished(1, map[int]string{0: "8"}, now)
+		}
+		if !sees(w, "0", "8") {
+			t.Fatal("it would be sent again")
+		}
 	}
-	if got, want := w.survey(copies), (survey{open: 1, held: 1, dead: 1, oldest: start.Add(1)}); got != want {
+	if got := fmt.Sprint(tries); got != "[500ms 1s 2s 4s 8s]" {
+		t.Errorf("it is tried after %s", got)
+	}
+}
+
+func TestTheOldestRowIsNeitherDeadNorKept(t *testing.T) {
+	w := newWindow(10)
+	w.confirm(read(w, 4)[:1], start)
+	w.finished(1, map[int]string{0: "7"}, start)
+	copies := []tracking.Copy{{Number: 1, State: tracking.Dead}, {Number: 2, State: tracking.Held}, {Number: 3}}
+	if got, want := w.survey(copies), (survey{open: 1, held: 1, dead: 1, kept: 1, oldest: start.Add(2)}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestARowPassesOnlyAfterTheEarlierRowsOfItsAggregate(t *testing.T) {
+	p := newPassing(200)
+	passed := ""
+	for _, aggregate := range "aaabacbbbc" {
+		if p.see([]byte{byte(aggregate)}) {
+			passed += string(aggregate)
+		}
+	}
+	if busy := p.beginListing(); passed != "aabcbc" || !slices.Equal(busy, []string{"a", "b"}) {
+		t.Errorf("%q pass, and %q are busy", passed, busy)
+	}
+	if !p.see([]byte("c")) {
+		t.Error("the next listing must count from the first row again")
 	}
 }

@@ -144,7 +144,7 @@ func (r *Record) Get(name string) gjson.Result {
 		return text(cmp.Or(r.Origin, &record.Origin{}).EventID)
 	}
 	if header, ok := headerOf(name); ok {
-		return text(r.header(header))
+		return r.header(header)
 	}
 	if !isPath(name) {
 		return text(r.Place(name))

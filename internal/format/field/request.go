@@ -3,6 +3,10 @@ package field
 import (
 	"net/textproto"
 	"strings"
+
+	"github.com/tidwall/gjson"
+
+	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
 
 // headerOf returns the canonical name of the header that a field names, if it names one.
@@ -21,11 +25,28 @@ func isToken(name string) bool {
 }
 
 // header returns a header of the request whose body the record is. Several values are joined, as HTTP allows.
-func (r *Record) header(canonical string) string {
+func (r *Record) header(canonical string) gjson.Result {
 	if r.Origin == nil || r.Origin.Request == nil {
-		return ""
+		return gjson.Result{}
 	}
-	return strings.Join(r.Origin.Request.Header[canonical], ", ")
+	if !r.Origin.NoPosition {
+		return text(strings.Join(r.Origin.Request.Header[canonical], ", "))
+	}
+	// An outbox row can have any text in a column, and an empty one is not NULL.
+	if value, state := storedhttp.Column(r.Origin.Request.Header, canonical); state == storedhttp.ColumnPresent {
+		return gjson.Result{Type: gjson.String, Str: value}
+	}
+	return gjson.Result{}
+}
+
+// LeftOut reports whether a field is a column of an outbox row whose value was too large to be read.
+func (r *Record) LeftOut(name string) bool {
+	header, isHeader := headerOf(name)
+	if !isHeader || r.Origin == nil || r.Origin.Request == nil || !r.Origin.NoPosition {
+		return false
+	}
+	_, state := storedhttp.Column(r.Origin.Request.Header, header)
+	return state == storedhttp.ColumnLeftOut
 }
 
 // Headers returns the canonical names of the headers that t reads.

@@ -234,6 +234,13 @@ func (t *Table) openRequest(r *record.Record) error {
 	if r.Request != nil || !isRequest(r) {
 		return nil
 	}
+	if isRow(r) { // no two rows have the same head
+		if stored := storedhttp.SplitUsual(r.Payload); stored != nil {
+			r.Request = headOf(stored)
+			r.Payload = stored.Body
+			return nil
+		}
+	}
 	head, body := t.heads.Split(r.Payload)
 	if head == nil || body == nil {
 		return OpenRequest(r)

@@ -3,6 +3,8 @@ package opening
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/wab/record"
@@ -33,4 +35,21 @@ func checkSendable(r *record.Record) error {
 		return nil
 	}
 	return errors.New(stored.Header.Get(storedhttp.Unsendable))
+}
+
+// Reads says whether a sink's settings read a header, by its canonical name. A nil function reads none.
+type Reads func(header string) bool
+
+// checkColumns fails if r is an opened row that lacks a value which the sink reads.
+func checkColumns(r *record.Record, reads Reads) error {
+	if reads == nil || r.Request == nil || !isRow(r) {
+		return nil
+	}
+	for _, entry := range r.Request.Header[storedhttp.Columns] {
+		if isLeftOut := !strings.Contains(entry, "="); isLeftOut && reads(entry) {
+			return fmt.Errorf("the column {header.%s} is too large, because a row's fields may have 31 KiB together: update "+
+				"or delete the row", entry)
+		}
+	}
+	return nil
 }

@@ -17,8 +17,12 @@ import (
 //	Forwards         it was acked, because the receiver computes the id from those bytes
 //	TakesRequests    Record.Request, and the body as it was sent
 //	neither          its items if it is OTLP, or else its body without compression, and Origin.Request
-func (t *Table) Wrap(next sinks.Sink) sinks.Sink {
-	s := &sink{Sink: next, able: sinks.AbilitiesOf(next)}
+func (t *Table) Wrap(next sinks.Sink) sinks.Sink { return t.WrapFor(next, nil) }
+
+// WrapFor is like Wrap for a sink that may get the rows of an outbox. It rejects a row that lacks a value which the
+// sink reads.
+func (t *Table) WrapFor(next sinks.Sink, reads Reads) sinks.Sink {
+	s := &sink{Sink: next, able: sinks.AbilitiesOf(next), reads: reads}
 	s.slots = [...]chan struct{}{make(chan struct{}, mediumSlots), t.largeSlot}
 	if !s.able.TakesRequests && !s.able.Forwards {
 		s.Sink = &itemSink{Sink: escaping{next}, typed: s.able.InfersTypes}
@@ -34,6 +38,7 @@ func (t *Table) Wrap(next sinks.Sink) sinks.Sink {
 type sink struct {
 	sinks.Sink
 	able    sinks.Abilities
+	reads   Reads
 	atHub   bool
 	slots   [2]chan struct{} // see lease
 	scratch sync.Pool
@@ -168,10 +173,11 @@ func (s *sink) open(o *Opener, r *record.Record) error {
 	switch {
 	case err != nil || s.able.Forwards:
 		return err
-	case s.able.TakesRequests:
-		return o.table.openRequest(r)
-	case r.Origin.Kind != record.KindRequest:
+	case !s.able.TakesRequests && r.Origin.Kind != record.KindRequest:
 		return nil
 	}
-	return o.table.openRequest(r) // itemSink converts it, a few records at a time
+	if err := o.table.openRequest(r); err != nil { // itemSink converts it, a few records at a time
+		return err
+	}
+	return checkColumns(r, s.reads)
 }

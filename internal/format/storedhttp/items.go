@@ -99,7 +99,31 @@ func (r *itemReader) text() string { return r.take(r.length(textString)) }
 // readUsualHead returns what Decode would for a valid head in which each field has one value, and otherwise nil. The
 // result shares the memory of head.
 func readUsualHead(head string) *Request {
-	rest, hasPrefix := strings.CutPrefix(head, prefix)
+	r, rest := cutUsualHead(head)
+	if rest != "" {
+		return nil
+	}
+	return r
+}
+
+// SplitUsual is like Decode for a record with a short and usual head, and otherwise returns nil. The body is part of
+// record. It is for heads that do not repeat, which Heads would remember in vain.
+func SplitUsual(record []byte) *Request {
+	start := string(record[:min(len(record), 384)])
+	r, rest := cutUsualHead(start)
+	if r == nil {
+		return nil
+	}
+	r.Body = bodyIn(record[len(start)-len(rest):])
+	if r.Body == nil {
+		return nil
+	}
+	return r
+}
+
+// cutUsualHead reads such a head at the start of text.
+func cutUsualHead(text string) (_ *Request, after string) {
+	rest, hasPrefix := strings.CutPrefix(text, prefix)
 	items := itemReader{rest: rest, failed: !hasPrefix}
 	r := &Request{Form: form, Body: []byte{}}
 	r.Method = items.text()
@@ -109,14 +133,14 @@ func readUsualHead(head string) *Request {
 	for i := range values {
 		name := items.text()
 		if items.length(array) != 1 {
-			return nil
+			return nil, ""
 		}
 		values[i] = items.text()
 		r.Header[name] = values[i : i+1 : i+1]
 	}
 	hasDuplicates := len(r.Header) < len(values)
-	if items.failed || items.rest != "" || hasDuplicates || r.check() != nil {
-		return nil
+	if items.failed || hasDuplicates || r.check() != nil {
+		return nil, ""
 	}
-	return r
+	return r, items.rest
 }

@@ -92,14 +92,17 @@ func formOf(record []byte) string {
 }
 
 // Encode encodes r as a record. It rejects anything that Decode would reject.
-func Encode(r *Request) ([]byte, error) {
+func Encode(r *Request) ([]byte, error) { return EncodeAfter(nil, r) }
+
+// EncodeAfter is like Encode, but the result begins with a copy of envelope.
+func EncodeAfter(envelope []byte, r *Request) ([]byte, error) {
 	r.Form = form
 	if err := r.check(); err != nil {
 		return nil, err
 	}
 	head := appendHead(make([]byte, 0, r.headBytes()+64), r)
 	head = appendBodyLength(head, len(r.Body))
-	return bytes.Join([][]byte{head, r.Body}, nil), nil // Join does not clear the memory first
+	return bytes.Join([][]byte{envelope, head, r.Body}, nil), nil // Join does not clear the memory first
 }
 
 // Decode decodes a record produced by Encode. The result shares no memory with the record.

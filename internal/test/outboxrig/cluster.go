@@ -115,6 +115,34 @@ func (c *Cluster) Start(ctx context.Context) (err error) {
 // Crash ends the server without a checkpoint.
 func (c *Cluster) Crash() { c.server.End(syscall.SIGQUIT) }
 
+// CrashBackend kills one of the server's processes, as the OOM killer does, and returns once the server has recovered.
+func (c *Cluster) CrashBackend(ctx context.Context) error {
+	victim, err := c.Connect(ctx, "postgres")
+	if err != nil {
+		return err
+	}
+	defer victim.Close(ctx)
+	witness, err := c.Connect(ctx, "postgres")
+	if err != nil {
+		return err
+	}
+	defer witness.Close(ctx)
+	process, err := os.FindProcess(int(victim.PID()))
+	if err == nil {
+		err = process.Kill()
+	}
+	if err != nil {
+		return err
+	}
+	return Await(ctx, "the server's recovery", func() bool {
+		if witness.Ping(ctx) == nil { // the server has not noticed yet
+			return false
+		}
+		_, err := c.Query(ctx, "postgres", "SELECT")
+		return err == nil
+	})
+}
+
 // Backup copies the server's files while it is stopped, and starts it again.
 func (c *Cluster) Backup(ctx context.Context) error {
 	c.server.End(syscall.SIGINT)

@@ -27,10 +27,11 @@ type Request struct {
 type Endpoint struct {
 	*httptest.Server
 
-	mu       sync.Mutex
-	answer   func(Request) int
-	begun    []Request
-	accepted []Request
+	mu            sync.Mutex
+	answer        func(Request) int
+	begun         []Request
+	accepted      []Request
+	forgetsBodies bool
 }
 
 func newEndpoint() *Endpoint {
@@ -48,6 +49,9 @@ func (e *Endpoint) serve(w http.ResponseWriter, from *http.Request) {
 	r := Request{ID: from.Header.Get("Idempotency-Key"), Body: string(body), Header: from.Header, At: time.Now()}
 	_ = json.Unmarshal(body, &r) // a body need not be JSON
 	e.mu.Lock()
+	if e.forgetsBodies {
+		r.Body = ""
+	}
 	e.begun = append(e.begun, r)
 	answer := e.answer
 	e.mu.Unlock()
@@ -69,6 +73,13 @@ func (e *Endpoint) Answer(status func(Request) int) {
 
 // AnswerAll gives every request the same status.
 func (e *Endpoint) AnswerAll(status int) { e.Answer(func(Request) int { return status }) }
+
+// ForgetBodies leaves Request.Body empty from now on, so that large rows do not fill the memory.
+func (e *Endpoint) ForgetBodies() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.forgetsBodies = true
+}
 
 // Begun returns all requests so far, whatever their answer.
 func (e *Endpoint) Begun() []Request {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 
@@ -27,6 +28,8 @@ type Settings struct {
 	Sinks string
 	// Env has further settings, as variables.
 	Env []string
+	// Data is the data directory of an earlier relay. Empty: a new one.
+	Data string
 }
 
 // ShortLease is the part of Settings.Source that keeps a takeover brief.
@@ -35,6 +38,9 @@ const ShortLease = "lease = '2s'\n"
 // StartRelay starts a further relay.
 func (a *App) StartRelay(s Settings) (*Relay, error) {
 	dir := filepath.Join(a.dir, strconv.Itoa(len(a.Relays)))
+	if s.Data != "" {
+		dir = filepath.Dir(s.Data)
+	}
 	password := filepath.Join(a.dir, "password")
 	if err := os.WriteFile(password, []byte(a.Cluster.password), 0o600); err != nil {
 		return nil, err
@@ -56,6 +62,22 @@ func (a *App) StartRelay(s Settings) (*Relay, error) {
 // HTTPSink returns the settings of a sink for the app's endpoint, after [sink] or [[sink]].
 func (a *App) HTTPSink(headerFields string) string {
 	return fmt.Sprintf("type = 'http'\n[sink.http]\nurl = %q\nheader_fields = { %s }\n", a.Endpoint.URL, headerFields)
+}
+
+// PostgresSink returns a [[sink]] for the app's own database. settings are further lines for it.
+func (a *App) PostgresSink(settings string) string {
+	return fmt.Sprintf("[[sink]]\ntype = 'postgres'\n[sink.postgres]\nurl = %q\npassword_file = %q\n%s\n",
+		"postgres://relay@"+a.Cluster.Address+"/"+a.Database+"?sslmode=disable", filepath.Join(a.dir, "password"), settings)
+}
+
+// Edit replaces the first occurrence of a text in the relay's configuration.
+func (r *Relay) Edit(old, replacement string) error {
+	path := filepath.Join(filepath.Dir(r.Data), "config.toml")
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600)
 }
 
 // State is a part of sources[].outbox in the status.

@@ -18,8 +18,8 @@ func newOutbox(out io.Writer) *cobra.Command {
 	var o outbox.Options
 	cmd := &cobra.Command{
 		Use: "outbox", Short: "Compare the outbox source with its targets, on a temporary PostgreSQL",
-		Long: "The cases are ledger, takeover, latency, idle, backlog, outage, snapshot and held. The targets apply to " +
-			"the default sizes.",
+		Long: "The cases are ledger, takeover, latency, idle, backlog, outage, snapshot, held, import and large. " +
+			"The targets apply to the default sizes.",
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.Weir, "weir", "bin/weir", "binary to benchmark")

@@ -56,7 +56,7 @@ func (t *trial) latency() error {
 		if err := conn.Exec(t.ctx, sql).Close(); err != nil {
 			return err
 		}
-		time.Sleep(rand.N(20 * time.Millisecond))
+		time.Sleep(time.Duration(rand.ExpFloat64() * float64(50*time.Millisecond)))
 	}
 	if err := t.AwaitRows(t.ctx, 0); err != nil {
 		return err
@@ -66,7 +66,7 @@ func (t *trial) latency() error {
 		millis = append(millis, r.At.Sub(committed[r.Version]).Seconds()*1000)
 	}
 	slices.Sort(millis)
-	t.atMost("commit to endpoint, median", millis[len(millis)/2], 75, " ms")
+	t.atMost("commit to endpoint, median", millis[len(millis)/2], 12, " ms")
 	t.atMost("commit to endpoint, 99th percentile", millis[len(millis)*99/100], 200, " ms")
 	return nil
 }
@@ -105,7 +105,8 @@ func (t *trial) idle() error {
 		return err
 	}
 	t.atMost("queries a second, idle", rate, 11, "")
-	if _, err := t.Query(t.ctx, "UPDATE weir_leases SET holder = 'another', until = 'infinity'"); err != nil {
+	if _, err := t.Query(t.ctx, "UPDATE weir_leases SET holder = 'another', until = 'infinity' "+
+		"WHERE name = 'public.outbox'"); err != nil {
 		return err
 	}
 	if err := r.AwaitRole(t.ctx, "standby"); err != nil {
@@ -158,7 +159,7 @@ func (t *trial) backlog() error {
 	rows := float64(t.Rows)
 	t.note("rows a second, plain loop", "%.0f", rows/loop.Seconds())
 	t.note("rows a second, to a discarding sink", "%.0f", rows/took.Seconds())
-	t.atLeast("share of the plain loop's rate", 100*loop.Seconds()/took.Seconds(), 33, "%")
+	t.atLeast("share of the plain loop's rate", 100*loop.Seconds()/took.Seconds(), 40, "%")
 	t.atLeast("rows a CPU-second, weir", rows/own.CPU.Seconds(), 40_000, "")
 	t.atLeast("rows a CPU-second, server", rows/server.Seconds(), 80_000, "")
 	return err

@@ -14,7 +14,7 @@ import (
 // Options sizes the cases.
 type Options struct {
 	Weir string
-	// Rows is the size of a backlog. Half as many dead rows are pinned, and a 25th as many are held.
+	// Rows is the size of a backlog. Half as many dead rows are pinned, a fifth as many imported, and a 25th as many held.
 	Rows int
 	// Duration is how long a steady state is observed.
 	Duration time.Duration
@@ -45,6 +45,8 @@ func Cases() []Case {
 		{"outage", (*trial).outage},
 		{"snapshot", (*trial).snapshot},
 		{"held", (*trial).held},
+		{"import", (*trial).afterImport},
+		{"large", (*trial).largeRows},
 	}
 }
 

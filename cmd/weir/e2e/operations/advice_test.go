@@ -251,6 +251,8 @@ var adviceElsewhere = map[string]string{
 	"outbox_failing":     "TestAdviceOnAnOutbox",
 	"outbox_full":        "TestAdviceOnAnOutbox",
 	"outbox_behind":      "TestAdviceOnAnOutbox",
+	"outbox_rows_kept":   "TestAdviceOnAnOutbox",
+	"outbox_unlogged":    "TestAdviceOnAnOutbox",
 	"outbox_unindexed":   "TestAdviceOnAnOutbox",
 	"outbox_rows_unseen": "TestAdviceOnAnOutbox",
 

@@ -98,6 +98,23 @@ var outboxAdvice = map[string]func(*outboxSite){
 		s.app.await(s.advised, "hello")
 		s.app.repair()
 	},
+	"another destination": func(s *outboxSite) {
+		s.db.Exec(`INSERT INTO weir_leases VALUES ('public.outbox destinations', '{"done":"delete","sinks":["old"]}', now())`)
+		s.start()
+		s.runAdvisedSQL("outbox_failing", admin.Bad, "UPDATE ")
+		s.wantSuggestedEvent()
+	},
+	"an unlogged table": func(s *outboxSite) {
+		s.db.Exec("ALTER TABLE outbox SET UNLOGGED")
+		s.start()
+		s.runAdvisedSQL("outbox_unlogged", admin.Warn, "ALTER TABLE ")
+	},
+	"a row that cannot be deleted": func(s *outboxSite) {
+		s.db.Exec(s.insert, "CREATE TABLE audit (event bigint REFERENCES outbox); INSERT INTO audit SELECT id FROM outbox")
+		s.start()
+		s.awaitAdvice("outbox_rows_kept", admin.Warn, "foreign key")
+		s.db.Exec("DROP TABLE audit")
+	},
 	"an old row": func(s *outboxSite) {
 		s.db.Exec(`INSERT INTO outbox (payload, created_at) VALUES ('"fails"', now() - interval '5 minutes')`)
 		s.start()

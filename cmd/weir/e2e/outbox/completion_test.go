@@ -59,7 +59,8 @@ func TestWaitsAndExits(t *testing.T) {
 			s.awaitRequest()
 			s.must(a.Stop())
 			s.wantText(a.Log.String(), "records_remaining=0 dead_letters=0")
-			s.wantEqual("rows and leases", s.sql("SELECT count(*) FROM outbox UNION ALL SELECT count(*) FROM weir_leases"),
+			s.wantEqual("rows and leases", s.sql("SELECT count(*) FROM outbox UNION ALL SELECT count(*) FROM weir_leases "+
+				"WHERE name = 'public.outbox'"),
 				"[101 0]")
 		},
 		"a pushed record among paused copies is undelivered at exit": func(s *site) {

@@ -108,7 +108,7 @@ func TestSeveralRelays(t *testing.T) {
 			a.await("the rows", func(o outboxsource.Status) bool { return o.OpenRows == 10 })
 			unlockRows := s.begin("SELECT FROM outbox FOR UPDATE") // so that they cannot be deleted
 			accept()
-			before := a.await("the confirmations", func(o outboxsource.Status) bool { return len(o.Warnings) > 0 && o.OpenRows == 0 })
+			before := a.await("the confirmations", func(o outboxsource.Status) bool { return o.KeptRows > 0 && o.OpenRows == 0 })
 
 			s.refuse("later", http.StatusServiceUnavailable)
 			s.insert(1, "later", "99")
@@ -122,15 +122,12 @@ func TestSeveralRelays(t *testing.T) {
 			s.settleWithoutDuplicates()
 		},
 		"one that lacks a right makes way for a standby": func(s *site) {
-			s.sql("ALTER TABLE outbox ADD sent boolean")
 			a := s.start(settings{})
-			a.awaitRole(outboxsource.RoleRelaying)
-			s.sql("GRANT UPDATE (sent) ON outbox TO relay")
-			b := s.start(settings{Source: "done = 'sent'"})
-			s.wantEqual("holder", b.awaitRole(outboxsource.RoleStandby).Holder, a.awaitRole(outboxsource.RoleRelaying).Name)
+			name := a.awaitRole(outboxsource.RoleRelaying).Name
+			s.wantEqual("holder", s.start(settings{}).awaitRole(outboxsource.RoleStandby).Holder, name)
 			s.sql("REVOKE DELETE ON outbox FROM relay")
-			s.insert(1, "e", "i")
-			b.awaitRole(outboxsource.RoleRelaying)
+			a.awaitProblem("lacks a right")
+			s.until("a free lease", func() bool { return s.sql("SELECT count(*) FROM weir_leases WHERE holder = '" + name + "'")[0] == "0" })
 		},
 	})
 }
@@ -164,7 +161,7 @@ func TestRowsThatFail(t *testing.T) {
 			s.refuse("stuck", http.StatusInternalServerError)
 			s.insert(60, "stuck", "99")
 			s.insert(10, "e", "i")
-			a := s.start(settings{Source: deleting + "max_rows = 50"})
+			a := s.start(settings{Source: deleting + "max_rows = 50", Drain: "order_key = '{.a}'"}) // it is no column
 			o := a.await("the limit", func(o outboxsource.Status) bool { return o.Limit == "max_rows" && o.StuckKey != "" })
 			s.wantEqual("key, rows and level", []any{o.StuckKey, o.ReadRows, a.status().Level}, []any{99, 50, admin.Bad})
 			s.endpoint.AnswerAll(http.StatusOK)
@@ -173,16 +170,22 @@ func TestRowsThatFail(t *testing.T) {
 		"the copies of large rows stop at 256 MiB": func(s *site) {
 			s.sql(`ALTER TABLE outbox ALTER payload TYPE text;
 				INSERT INTO outbox (aggregate, payload) SELECT 1, repeat('x', 8 << 20) FROM generate_series(1, 40)`)
-			a := s.start(settings{Sinks: "[sink]\ntype = 'http'\nhttp.url = 'http://" + testaddr.Reserve(s) + "'"})
+			a := s.start(settings{
+				Sinks: "[sink]\ntype = 'http'\nhttp.url = 'http://" + testaddr.Reserve(s) + "'", Drain: "order_key = '{source}'",
+			})
 			o := a.await("the limit", func(o outboxsource.Status) bool { return o.Limit != "" })
 			s.wantEqual("limit, rows and estimate", []any{o.Limit, o.ReadRows, o.EstimatedRows}, "[256 MiB 32 40]")
 		},
-		"a full WAL only slows the rows down": func(s *site) {
+		"rows leave most of a small WAL to the pushes": func(s *site) {
 			s.endpoint.AnswerAll(http.StatusServiceUnavailable)
 			s.insert(300, "e", "i % 20")
 			s.sql("UPDATE outbox SET payload = payload || jsonb_build_object('pad', repeat('x', 100000))")
-			a := s.start(settings{Env: []string{"WEIR_WAB_MAX_BYTES=16MiB"}})
-			a.awaitProblem("store rows in the WAL")
+			a := s.start(settings{Env: []string{"WEIR_WAB_MAX_BYTES=16MiB"}, Drain: "order_key = '{.a}'"})
+			o := a.await("the limit", func(o outboxsource.Status) bool { return o.Limit != "" })
+			s.wantEqual("limit and errors", []any{o.Limit, o.Errors}, "[4 MiB 0]")
+			_, err := a.Run([]byte(`{"e": "pushed", "a": 50}`+"\n"), "push")
+			s.must(err)
+			s.sql("INSERT INTO truth VALUES ('pushed')")
 			s.endpoint.AnswerAll(http.StatusOK)
 			s.settleWithoutDuplicates()
 		},
@@ -332,7 +335,7 @@ func TestOtherSessions(t *testing.T) {
 			a.awaitRole(outboxsource.RoleRelaying)
 			end := s.begin("LOCK outbox")
 			a.awaitProblem("lock timeout")
-			const until = "SELECT until FROM weir_leases"
+			const until = "SELECT until FROM weir_leases WHERE name = 'public.outbox'"
 			before := s.sql(until)
 			s.until("a renewal", func() bool { return !slices.Equal(s.sql(until), before) })
 			end("COMMIT")
@@ -340,15 +343,16 @@ func TestOtherSessions(t *testing.T) {
 			s.settleWithoutDuplicates()
 		},
 		"an updated row keeps its place and its id": func(s *site) {
-			accept := s.hang()
+			s.endpoint.AnswerAll(http.StatusServiceUnavailable)
 			a := s.start(settings{})
 			s.insert(5, "e", "1")
 			s.awaitRequest()
-			s.sql("UPDATE outbox SET type = 'changed' WHERE payload->>'e' = 'e3'")
-			a.await("the new version", func(o outboxsource.Status) bool { return o.ReadRows == 6 })
-			accept()
-			s.settle()
-			s.wantEqual("the last request", typeOf(s.awaitAccepted(6)[5]), "changed")
+			s.sql("UPDATE outbox SET type = 'changed' WHERE payload->>'e' IN ('e1', 'e3')")
+			a.await("the new versions", func(o outboxsource.Status) bool { return o.ReadRows == 10 })
+			s.endpoint.AnswerAll(http.StatusOK)
+			s.settleWithoutDuplicates()
+			s.wantEqual("headers", each(s.endpoint.Accepted(), typeOf), "[changed t changed t t]")
+			s.wantEqual("ids", len(distinctIDs(s.endpoint.Begun())), 5)
 		},
 	})
 }

@@ -62,11 +62,11 @@ var ownTables = map[string]ownTable{
 		source: "table = 'parts'\ndone = 'delete'", headers: "{header.id}",
 		want: []string{"1 \x00\xff", `2 \x`, "3 @", "4 \n"}, left: "SELECT count(*) FROM parts",
 	},
-	"names and values that no header can hold": {
+	"names that no header can hold": {
 		sql: `CREATE DOMAIN code AS char(4);
 			CREATE TABLE "a""; b" ("select" code PRIMARY KEY, n int UNIQUE, o text, d text, k text, "two words" text,
 				"Content-Encoding" text, "it's" text);
-			INSERT INTO "a""; b" VALUES ('ab', 1, E'line\nbreak', repeat('x', 9000), 'ok', 'w', 'gzip', 'body')`,
+			INSERT INTO "a""; b" VALUES ('ab', 1, NULL, '', 'ok', 'w', 'gzip', 'body')`,
 		source: "table = 'a\"; b'\nbody = \"it's\"\norder_by = 'n'\ndone = 'delete'", want: []string{"-/-/ok/ab body"},
 		headers: "{header.o|-}/{header.d|-}/{header.k}/{header.select}", left: `SELECT count(*) FROM "a""; b"`,
 	},
@@ -125,7 +125,8 @@ func TestTheTablesOfApplications(t *testing.T) {
 		scenarios["the encoding "+encoding] = func(s *site) {
 			s = newSite(s.T, s.app.Cluster, "TEMPLATE template0 ENCODING '"+encoding+"'")
 			s.sql(`ALTER TABLE outbox ALTER payload TYPE text; INSERT INTO outbox (type, payload) VALUES (E'\xe9', E'\xe9')`)
-			s.start(settings{Sinks: "[sink]\n" + s.app.HTTPSink("X-Type = '{header.type|-}'")})
+			s.sql(`UPDATE outbox SET type = '-' WHERE getdatabaseencoding() = 'SQL_ASCII'`) // a header must be UTF-8
+			s.start(settings{})
 			s.awaitRows(0)
 			got := s.awaitAccepted(1)[0]
 			s.wantEqual("header and body", typeOf(got)+" "+got.Body, want)
@@ -141,6 +142,7 @@ func TestEachRemedyEndsItsProblem(t *testing.T) {
 		"no right to a lease": {"REVOKE INSERT ON weir_leases FROM relay", "", "lacks a right on weir_leases"},
 		"no table":            {"DROP TABLE outbox, weir_leases", "", "the table outbox does not exist"},
 		"no lease table":      {"DROP TABLE weir_leases", "", "the lease table weir_leases does not exist"},
+		"a short lease table": {"ALTER TABLE weir_leases ALTER holder TYPE varchar(50)", "", "is too short"},
 		"no key":              {"ALTER TABLE outbox DROP CONSTRAINT outbox_pkey", "", "has no primary key"},
 		"no body":             {"DELETE FROM outbox; ALTER TABLE outbox DROP payload", "", "has no column payload"},
 		"no order":            {"SELECT", deleting + "order_by = 'seq'", "has no column seq"},
@@ -189,13 +191,16 @@ func TestEachRemedyEndsItsProblem(t *testing.T) {
 		s.must(s.app.Cluster.TellPooler(s.Context(), "RECONNECT "+s.app.Database))
 		s.settleWithoutDuplicates()
 	}
-	scenarios["a trigger that keeps rows"] = func(s *site) {
-		s.sql(`CREATE FUNCTION keep() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
-			CREATE TRIGGER keep BEFORE DELETE ON outbox FOR EACH ROW EXECUTE FUNCTION keep()`)
-		s.insert(3, "e", "i")
-		s.start(settings{}).awaitProblem("a trigger or a rule")
-		s.sql("DROP TRIGGER keep ON outbox")
-		s.settleWithoutDuplicates()
+	scenarios["an unlogged table"] = func(s *site) {
+		s.sql("ALTER TABLE outbox SET UNLOGGED")
+		a := s.start(settings{})
+		s.sql(a.await("the advice", func(o outboxsource.Status) bool { return o.SetLogged != "" }).SetLogged)
+		a.await("no advice", func(o outboxsource.Status) bool { return o.SetLogged == "" })
+	}
+	scenarios["a sequence that caches, and that the column does not own"] = func(s *site) {
+		s.sql("CREATE SEQUENCE shared CACHE 50; ALTER TABLE outbox ALTER id SET DEFAULT nextval('shared')")
+		o := s.start(settings{}).awaitRole(outboxsource.RoleRelaying)
+		s.wantText(strings.Join(o.Warnings, " "), "ALTER SEQUENCE shared CACHE 1;")
 	}
 	scenarios["a sequence that caches"] = func(s *site) {
 		s.sql("ALTER SEQUENCE outbox_id_seq CACHE 10")

@@ -300,6 +300,7 @@ func (f *replayFlags) execute(ctx context.Context, s streams, socket string, pla
 	defer unlink()
 	delivery := replay.Delivery{
 		Sink: sink, Drain: f.drainOptions(to), Timeout: replayTimeout, RefusalTimeout: replayRefusalTimeout,
+		Reads: func(header string) bool { return to.config.ReadsColumn(to.sink, header) },
 		Progress: func(p replay.Progress) {
 			progress(p)
 			daemon.noteProgress(p)

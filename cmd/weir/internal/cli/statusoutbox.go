@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
 	"github.com/weir-agent/weir/internal/base/units"
@@ -16,7 +17,9 @@ func printOutbox(w io.Writer, source string, o *outboxsource.Status) {
 	case outboxsource.RoleRelaying:
 		role += " as " + admin.Printable(o.Name)
 	case outboxsource.RoleStandby:
-		role += "; " + admin.Printable(o.Holder) + " holds the lease"
+		if o.Holder != "" {
+			role += "; " + admin.Printable(o.Holder) + " holds the lease"
+		}
 	}
 	fmt.Fprintf(w, "%s source\ttable %s, %s\n", source, admin.Printable(o.Table), role)
 	if o.Role == outboxsource.RoleRelaying || o.Role == outboxsource.RoleStandby { // the others have not seen the table
@@ -25,6 +28,13 @@ func printOutbox(w io.Writer, source string, o *outboxsource.Status) {
 	if o.Role == outboxsource.RoleRelaying {
 		fmt.Fprintf(w, "\t%d open, %d held, %d dead; %d finished since startup\n", o.OpenRows, o.HeldRows, o.DeadRows,
 			o.FinishedRows)
+	}
+	if len(o.Sinks) > 1 && o.EstimatedRows > 0 {
+		var counts []string
+		for _, s := range o.Sinks {
+			counts = append(counts, fmt.Sprintf("%d for %s", s.Waiting, s.Name))
+		}
+		fmt.Fprintf(w, "\twaiting: %s\n", strings.Join(counts, ", "))
 	}
 	for _, text := range o.Warnings {
 		fmt.Fprintf(w, "\twarning: %s\n", admin.Printable(text))

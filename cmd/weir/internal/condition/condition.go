@@ -92,6 +92,8 @@ var kinds = []kind{
 	{"field_unmatched", delivered},
 	{"sink_hangs", delivered},
 	{"sink_fallback", 0},
+	{"outbox_rows_kept", 0},
+	{"outbox_unlogged", 0},
 	{"outbox_unindexed", 0},
 	{"outbox_slow", 0},
 	{"handoff_failing", 0},

@@ -30,6 +30,9 @@ func (j *judge) outboxes() {
 		}
 		o := outboxJudge{judge: j, source: s.Name, outbox: s.Outbox}
 		o.failure()
+		o.otherDestinations()
+		o.keptRows()
+		o.unlogged()
 		o.limit()
 		o.oldRows()
 		o.polls()
@@ -52,6 +55,46 @@ func (o outboxJudge) failure() {
 	})
 }
 
+// otherDestinations ends its remedy with the statement that confirms the change.
+func (o outboxJudge) otherDestinations() {
+	if o.outbox.Role != outboxsource.RoleStandby || o.outbox.Problem == "" {
+		return
+	}
+	o.add(admin.Condition{
+		Name: "outbox_failing", Level: admin.Bad, Source: o.source,
+		Fact:   fmt.Sprintf("Source %s will not take the %s over.", o.source, o.table()),
+		Remedy: "Check that this is the right database, because " + admin.Printable(o.outbox.Problem),
+	})
+}
+
+func (o outboxJudge) keptRows() {
+	if o.outbox.KeptRows == 0 {
+		return
+	}
+	cause := "weir status shows the cause"
+	if o.outbox.KeptReason != "" {
+		cause = "The last is " + admin.Printable(o.outbox.KeptReason)
+	}
+	o.add(admin.Condition{
+		Name: "outbox_rows_kept", Level: admin.Warn, Source: o.source, Personal: true,
+		Fact: fmt.Sprintf("The database keeps %s in the %s.", units.Count(int64(o.outbox.KeptRows), "delivered row"),
+			o.table()),
+		Remedy: "Such rows are not sent again, but they count for source.outbox.max_rows. weir keeps trying to finish " +
+			"them, so remove the lock, constraint or trigger that prevents it. " + cause,
+	})
+}
+
+func (o outboxJudge) unlogged() {
+	if o.outbox.SetLogged == "" {
+		return
+	}
+	o.add(admin.Condition{
+		Name: "outbox_unlogged", Level: admin.Warn, Source: o.source,
+		Fact:   fmt.Sprintf("The %s is unlogged, so a crash or failover of the database loses its rows.", o.table()),
+		Remedy: "Run this SQL: " + admin.Printable(o.outbox.SetLogged),
+	})
+}
+
 func (o outboxJudge) limit() {
 	if o.outbox.Limit == "" {
 		return
@@ -66,10 +109,15 @@ func (o outboxJudge) limit() {
 	if key := o.outbox.StuckKey; key != "" {
 		cause = fmt.Sprintf("Order key %q has the longest queue, at sink %s.", key, o.outbox.StuckSink)
 	}
+	remedy := cause + raise + " Repair the endpoint, or drop the rows that it refuses: weir deadletter list shows them"
+	if o.outbox.KeptRows > o.outbox.OpenRows+o.outbox.HeldRows+o.outbox.DeadRows {
+		remedy = "Most of the rows that it has read are delivered, but the database keeps them. Remove the lock, " +
+			"constraint or trigger that prevents weir from finishing them"
+	}
 	o.add(admin.Condition{
 		Name: "outbox_full", Level: admin.Bad, Source: o.source, Personal: o.outbox.StuckKey != "",
-		Fact:   fmt.Sprintf("Source %s has reached %s, so later rows are not read.", o.source, limit),
-		Remedy: cause + raise + " Repair the endpoint, or drop the rows that it refuses: weir deadletter list shows them",
+		Fact:   fmt.Sprintf("Source %s has reached %s, so later rows wait.", o.source, limit),
+		Remedy: remedy,
 	})
 }
 
@@ -130,7 +178,7 @@ func (j *judge) tableRows() (wait, areUnknown bool) {
 	for _, s := range j.st.Sources {
 		if o := s.Outbox; o != nil {
 			isRelay := o.Role == outboxsource.RoleRelaying
-			hasRows := isRelay && o.EstimatedRows > int64(o.DeadRows)
+			hasRows := isRelay && o.EstimatedRows > int64(o.DeadRows+o.KeptRows)
 			wait = wait || hasRows
 			areUnknown = areUnknown || !isRelay
 		}
@@ -151,8 +199,8 @@ func (s sinkJudge) adviceOnDeadLetters() string {
 	if rows == 0 {
 		return requeue
 	}
-	update := "The body of " + units.Count(rows, "outbox row") + " is NULL, empty or too large. Update or delete each " +
-		"row that a letter names, and weir does the rest"
+	update := "The body of " + units.Count(rows, "outbox row") + " is NULL, empty, unreadable or too " +
+		"large. Update or delete each row that a letter names, and weir does the rest"
 	if rows >= s.state.Balance.Dead {
 		return update
 	}

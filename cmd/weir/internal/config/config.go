@@ -399,6 +399,7 @@ func (c *Config) Check(l *setting.Loader) {
 	c.lendSecrets()
 	c.checkHandoff(l)
 	c.checkOutboxSinks(l)
+	c.checkOutboxTables(sources)
 }
 
 // PrintSample prints the request that each sink would send for a sample record.

@@ -2,9 +2,12 @@ package config
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/setting/givenurl"
+	"github.com/weir-agent/weir/internal/setting/pgurl"
 	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
@@ -44,17 +47,65 @@ func (c *Config) Outboxes() (names []string) {
 	return names
 }
 
-// OrderColumns returns the columns that an outbox source must have for the order keys of its sinks.
-func (c *Config) OrderColumns(source string) (all []outboxsource.OrderColumn) {
-	for _, s := range c.AllSinks() {
-		if !s.selects(source) {
+// ReadsColumn reports whether the settings of s read a header, by its canonical name.
+func (c *Config) ReadsColumn(s *Sink, header string) bool {
+	return slices.Contains(c.columnsOf(s), header)
+}
+
+func (s *Sink) sendsAllColumns() bool {
+	return s.keepsRequests() && s.Type != "discard" && s.Type != "otlp"
+}
+
+// columnsOf returns the canonical names of the headers that the settings of s read.
+func (c *Config) columnsOf(s *Sink) []string {
+	text, _ := setting.ValueOf[string](s.Options(), "time_field")
+	timeField, _ := field.Parse(text) // the sink's Check reports the error
+	return slices.Compact(slices.Sorted(slices.Values(append(c.fieldsOf(s).Headers(), timeField.Headers()...))))
+}
+
+// OutboxSink describes s to an outbox source.
+func (c *Config) OutboxSink(s *Sink) outboxsource.Sink {
+	key := c.orderKeyOf(s)
+	described := outboxsource.Sink{
+		Name: s.Name, Destination: s.Destination(), Discards: s.Type == "discard",
+		Columns: c.columnsOf(s), AllColumns: s.sendsAllColumns(),
+		IsOrdered: key.HasFields() || c.DrainOf(s).NeverOvertake,
+	}
+	required := key.RequiredHeaders()
+	for _, name := range required {
+		described.Required = append(described.Required, outboxsource.Required{
+			Name: name, Setting: s.drainKey("order_key"), Harm: "events would arrive out of order",
+		})
+	}
+	if len(key.Fields()) == 1 && len(required) == 1 {
+		described.OrderColumn = key.Headers()[0]
+	}
+	return described
+}
+
+// SinksOfOutbox returns the sinks that select a source.
+func (c *Config) SinksOfOutbox(source string) []*Sink {
+	return slices.DeleteFunc(slices.Clone(c.AllSinks()), func(s *Sink) bool { return !s.selects(source) })
+}
+
+// checkOutboxTables refuses two sources on one table. Each would delete or change the rows that the other has to send.
+func (c *Config) checkOutboxTables(loaders map[string]*setting.Loader) {
+	first := map[string]string{} // the name of the source, by its table
+	for _, in := range c.AllSources() {
+		o := in.outbox()
+		if o == nil || o.URL == "" || loaders[in.Name] == nil {
 			continue
 		}
-		for _, name := range c.orderKeyOf(s).RequiredHeaders() {
-			all = append(all, outboxsource.OrderColumn{Name: name, Sink: s.Name, Setting: s.drainKey("order_key")})
+		database, err := pgurl.Parse(o.URL)
+		if err != nil { // the source's Check reports it
+			continue
 		}
+		database.User = nil
+		table := database.String() + " " + strings.TrimPrefix(o.Table, "public.")
+		loaders[in.Name].If(first[table] != "", "source.outbox.table", "%q is the table of source %s too, and each source "+
+			"would finish the rows of the other: keep one source, and let each sink select it", o.Table, first[table])
+		first[table] = in.Name
 	}
-	return all
 }
 
 // checkOutboxSinks refuses the settings that give records up or reorder them, for each sink of an outbox.

@@ -27,7 +27,13 @@ func TestWhatAnOutboxRefuses(t *testing.T) {
 	const url = "[source.outbox]\nurl = 'postgres://weir@db/app'\n"
 	const outbox = url + "done = 'delete'\n"
 	const otherSink = "[[sink]]\ntype = 'discard'\n[[sink]]\nname = 'pushes'\ntype = 'discard'\nsource = ['socket']\n"
+	named := func(name, user, table string) string {
+		return fmt.Sprintf("[[source]]\nname = %q\ntype = 'outbox'\n[source.outbox]\nurl = 'postgres://%s@db/app'\n"+
+			"done = 'delete'\ntable = %q\n", name, user, table)
+	}
 	for text, want := range map[string]string{
+		named("a", "weir", "outbox") + named("b", "weir", "events"):         "",
+		named("a", "weir", "outbox") + named("b", "other", "public.outbox"): "is the table of source a too",
 		outbox:                                                 "",
 		url:                                                    "source.outbox.done: is required",
 		url + "done = 'payload'":                               "already used",

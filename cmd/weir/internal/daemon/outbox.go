@@ -4,6 +4,9 @@ import (
 	"slices"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
+	"github.com/weir-agent/weir/cmd/weir/internal/config"
+	"github.com/weir-agent/weir/internal/format/opening"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // nameStuckKeys gives each outbox that has reached its limit the order key with the longest queue at one of its sinks.
@@ -27,4 +30,38 @@ func nameStuckKeys(st *admin.Status) {
 			}
 		}
 	}
+}
+
+// describeToOutbox returns the sinks of a source, as an outbox needs to know them.
+func (set *sinkSet) describeToOutbox(cfg *config.Config, source string) (all []outboxsource.Sink) {
+	for _, s := range cfg.SinksOfOutbox(source) {
+		described := cfg.OutboxSink(s)
+		described.LacksAddress = set.holds[s.Name] != ""
+		all = append(all, described)
+	}
+	return all
+}
+
+// isAnyPaused reports whether one of those sinks is paused or held.
+func (set *sinkSet) isAnyPaused(sinks []*config.Sink) bool {
+	return slices.ContainsFunc(set.deliveries, func(v *delivery) bool {
+		return slices.ContainsFunc(sinks, func(s *config.Sink) bool { return s.Name == v.Name }) && v.Stats().Paused
+	})
+}
+
+// readsColumn returns what the sink with that name reads at the time of the call.
+func (set *sinkSet) readsColumn(sink string) opening.Reads {
+	return func(header string) bool {
+		cfg := set.settings.config()
+		return slices.ContainsFunc(cfg.AllSinks(), func(s *config.Sink) bool {
+			return s.Name == sink && cfg.ReadsColumn(s, header)
+		})
+	}
+}
+
+// prepareOutboxes must be called before the sinks get the settings of cfg.
+func (rl *reloader) prepareOutboxes(cfg *config.Config) {
+	rl.inputs.sources.PrepareOutboxes(func(source string) []outboxsource.Sink {
+		return rl.sinks.describeToOutbox(cfg, source)
+	})
 }

@@ -100,8 +100,10 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 		}
 	}
 	rl.handoff.useDestinations(&plan.Config)
+	rl.prepareOutboxes(&plan.Config)
 	if err := rl.sinks.restartDeliveries(plan.Config, plan.Changed, false); err != nil {
 		rl.handoff.useDestinations(&before)
+		rl.prepareOutboxes(&before)
 		err = rl.sinks.sandbox.Explain(err, plan.Config.OwnFiles().Dirs()...)
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 	}

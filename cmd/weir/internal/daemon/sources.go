@@ -14,7 +14,6 @@ import (
 	"github.com/weir-agent/weir/internal/base/stages"
 	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/sources"
-	"github.com/weir-agent/weir/sources/outboxsource"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -87,10 +86,9 @@ func (ins *inputs) routedSources(cfg config.Config) (all []intake.Source) {
 		s.Track = func() *tracking.Source {
 			return ins.storage.engine.Track(tracking.Options{Source: record.Source(ins.storage.routes.Of(routes[0]))})
 		}
-		s.OrderColumns = func() []outboxsource.OrderColumn {
-			present := ins.sinks.settings.config()
-			return present.OrderColumns(in.Name)
-		}
+		s.OutboxSinks = ins.sinks.describeToOutbox(&cfg, in.Name)
+		selecting := cfg.SinksOfOutbox(in.Name)
+		s.IsPaused = func() bool { return ins.sinks.isAnyPaused(selecting) }
 		all = append(all, s)
 	}
 	return all

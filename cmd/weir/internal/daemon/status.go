@@ -179,6 +179,9 @@ func hidePaths(st *admin.Status) {
 		source := &st.Sources[i]
 		source.LastRefusal = source.LastRefusal.WithoutPath()
 		source.Unverified = source.Unverified.WithoutPath()
+		if source.Outbox != nil {
+			source.Outbox.KeptReason = "" // it can quote a row
+		}
 	}
 	for i := range st.Sinks {
 		var paths []string

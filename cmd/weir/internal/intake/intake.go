@@ -50,8 +50,9 @@ type Source struct {
 	Sinks func(path string) []string
 	// Track makes the records of a source without paths disposable copies. It may be called once.
 	Track func() *tracking.Source
-	// OrderColumns implements outboxsource.Host.OrderColumns.
-	OrderColumns func() []outboxsource.OrderColumn
+	// OutboxSinks and IsPaused are outboxsource.Host.Sinks and IsPaused.
+	OutboxSinks []outboxsource.Sink
+	IsPaused    func() bool
 }
 
 // Log is what the sources need of the write-ahead log.

@@ -18,6 +18,10 @@ var outboxSeries = []seriesDef{
 		[]string{"source"},
 	},
 	{"weir_outbox_rows", "Rows that weir has read, and that a sink has yet to confirm.", []string{"source", "state"}},
+	{
+		"weir_outbox_waiting_rows", "Rows that wait for a sink, whether or not weir has read them; absent at a standby.",
+		[]string{"source", "sink"},
+	},
 	{"weir_outbox_max_rows", "The setting max_rows, which limits the sum of weir_outbox_rows.", []string{"source"}},
 	{"weir_outbox_poll_seconds", "Duration of the last poll; 0 at a standby.", []string{"source"}},
 	{"weir_outbox_read_rows_total", "Rows copied to the WAL. A row is read again in each term.", []string{"source"}},
@@ -39,6 +43,9 @@ func collectOutbox(source string, o *outboxsource.Status, gauge func(string, flo
 	gauge("weir_outbox_rows", float64(o.OpenRows), source, "open")
 	gauge("weir_outbox_rows", float64(o.HeldRows), source, "held")
 	gauge("weir_outbox_rows", float64(o.DeadRows), source, "dead")
+	for _, s := range o.Sinks {
+		gauge("weir_outbox_waiting_rows", float64(s.Waiting), source, s.Name)
+	}
 	gauge("weir_outbox_max_rows", float64(o.MaxRows), source)
 	gauge("weir_outbox_poll_seconds", o.PollSeconds, source)
 	count("weir_outbox_read_rows_total", o.ReadRows, source)

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/internal/base/units"
 	"github.com/weir-agent/weir/internal/delivery/host"
+	"github.com/weir-agent/weir/internal/format/opening"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab/vfs"
 )
@@ -30,6 +31,7 @@ const (
 // Delivery configures Plan.Deliver.
 type Delivery struct {
 	Sink  sinks.Sink // takes opened records; the caller closes it
+	Reads opening.Reads
 	Drain drain.Options
 	// Timeout is how long attempts may fail without any progress. RefusalTimeout replaces it for failures that
 	// rarely end by themselves: the endpoint refuses the configuration, or all records that are left.
@@ -55,7 +57,7 @@ func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
 	to.Drain.MaxAge = 0  // they are old on purpose
 	to.Drain.SourceSet = p.routings.candidates()
 	to.Drain.OpenRecord = p.records.ForFields()
-	to.Sink = p.records.Wrap(to.Sink)
+	to.Sink = p.records.WrapFor(to.Sink, to.Reads)
 
 	var r Result
 	var itemsDiscarded uint64

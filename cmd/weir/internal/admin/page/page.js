@@ -328,7 +328,7 @@ function outboxes(st) {
 	const sources = st.sources.filter(s => s.outbox);
 	$("outbox").hidden = sources.length === 0;
 	pairs("tables", sources.flatMap(({ name, outbox: o }) => {
-		const roles = { relaying: `relaying as ${o.name}`, standby: `standby; ${o.holder} holds the lease` };
+		const roles = { relaying: `relaying as ${o.name}`, standby: o.holder ? `standby; ${o.holder} holds the lease` : "standby" };
 		const oldest = o.oldest_row_seconds > 0 ? `; the oldest is ${time(o.oldest_row_seconds)} old` : "";
 		const hasSeenTable = o.role in roles;
 		return [
@@ -336,6 +336,7 @@ function outboxes(st) {
 			["Role", visible(roles[o.role] ?? o.role)],
 			hasSeenTable ? ["Waiting rows", o.estimated_rows ? `about ${count(o.estimated_rows)}${oldest}` : "none"] : null,
 			o.role === "relaying" ? ["Rows read", `${count(o.open_rows)} open, ${count(o.held_rows)} held, ${count(o.dead_rows)} dead; ${count(o.finished_rows)} finished since startup`] : null,
+			...(o.sinks?.length > 1 ? o.sinks : []).map(s => [`Rows for ${s.name}`, count(s.waiting_rows)]),
 			...(o.warnings ?? []).map(text => ["Warning", visible(text)]),
 		];
 	}));

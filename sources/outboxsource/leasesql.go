@@ -1,0 +1,77 @@
+package outboxsource
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// This file has the statements for the lease table. The lease has the name of the outbox, and the other rows add a suffix
+// to that. docs/reference/format.md specifies them.
+const (
+	destinationsSuffix = " destinations"
+	idsSuffix          = " ids"
+	memorySuffix       = " sink "
+	// forEver is the column until of those rows. Not every client can read infinity.
+	forEver = "'9999-01-01'::timestamptz"
+)
+
+// renewSQL takes or renews the lease, on condition that the table has the destinations that were judged. It selects
+// whether that has succeeded, the previous holder, the server, and the destinations that it has found. It writes nothing
+// while another holder's lease lasts.
+func (t *table) renewSQL(me string, lease time.Duration, judged string, v verdict) string {
+	return fmt.Sprintf(`WITH was AS (SELECT holder, until FROM %[1]s WHERE name = %[2]s),
+found AS (SELECT coalesce((SELECT holder FROM %[1]s WHERE name = %[6]s), '') AS sinks), won AS (
+ INSERT INTO %[1]s AS l (name, holder, until) SELECT %[2]s, %[3]s, now() + interval '%[4]d ms' FROM found
+ WHERE %[9]t AND sinks = %[7]s AND NOT EXISTS (SELECT FROM was WHERE holder <> %[3]s AND until > now())
+ ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, until = excluded.until
+ WHERE l.holder = %[3]s OR l.until <= now() RETURNING holder), noted AS (
+ INSERT INTO %[1]s (name, holder, until) SELECT %[6]s, %[8]s, %[10]s FROM won WHERE %[11]t
+ ON CONFLICT (name) DO UPDATE SET holder = excluded.holder)
+SELECT EXISTS (SELECT FROM won), coalesce((SELECT holder FROM was), ''), %[5]s, sinks FROM found`,
+		t.leases, literal(t.name), literal(me), lease.Milliseconds(), serverID, literal(t.name+destinationsSuffix),
+		literal(judged), literal(v.next), v.difference == "", forEver, v.next != judged)
+}
+
+func (t *table) releaseSQL(me string) string {
+	return fmt.Sprintf("DELETE FROM %s WHERE name = %s AND holder = %s", t.leases, literal(t.name), literal(me))
+}
+
+// confirmSQL is the statement with which an operator makes next the destinations.
+func (t *table) confirmSQL(o *Options, next string) string {
+	return fmt.Sprintf("UPDATE %s SET holder = %s WHERE name = %s;", shownTable(o.LeaseTable), shownLiteral(next),
+		shownLiteral(t.name+destinationsSuffix))
+}
+
+// recallSQL selects the name and the text of the scheme of ids, and of each sink's memory.
+func (t *table) recallSQL() string {
+	return fmt.Sprintf("SELECT name, holder FROM %s WHERE name = %s OR starts_with(name, %s)", t.leases,
+		literal(t.name+idsSuffix), literal(t.name+memorySuffix))
+}
+
+// createIDsSQL stores a scheme of ids unless there is one, and selects the one that is stored.
+func (t *table) createIDsSQL(scheme string) string {
+	return fmt.Sprintf(`INSERT INTO %[1]s (name, holder, until) VALUES (%[2]s, %[3]s, %[4]s) ON CONFLICT DO NOTHING;
+SELECT holder FROM %[1]s WHERE name = %[2]s`, t.leases, literal(t.name+idsSuffix), literal(scheme), forEver)
+}
+
+// rememberSQL replaces the memories of the sinks, if me holds the lease.
+func (t *table) rememberSQL(me string, before, after map[sinkID]string) string {
+	holds := fmt.Sprintf("EXISTS (SELECT FROM %s WHERE name = %s AND holder = %s)", t.leases, literal(t.name), literal(me))
+	nameOf := func(sink sinkID) string { return literal(t.name + memorySuffix + string(sink)) }
+	var statements []string
+	for _, sink := range slices.Sorted(maps.Keys(before)) {
+		if after[sink] == "" {
+			statements = append(statements, fmt.Sprintf("DELETE FROM %s WHERE name = %s AND %s", t.leases, nameOf(sink), holds))
+		}
+	}
+	for _, sink := range slices.Sorted(maps.Keys(after)) {
+		if after[sink] != before[sink] {
+			statements = append(statements, fmt.Sprintf(`INSERT INTO %s (name, holder, until) SELECT %s, %s, %s WHERE %s
+ ON CONFLICT (name) DO UPDATE SET holder = excluded.holder`, t.leases, nameOf(sink), literal(after[sink]), forEver, holds))
+		}
+	}
+	return strings.Join(statements, ";\n")
+}
