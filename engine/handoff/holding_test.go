@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/engine/tracking"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -211,4 +213,34 @@ func TestANewDestinationTakesAlongOnlyTheWeirsOwnRecords(t *testing.T) {
 		w.settle(5 * time.Second)
 		w.wantDuplicates(0)
 	})
+}
+
+func TestAnAdoptedBacklogIsDeliveredAboutAsFastAsAnOwnOne(t *testing.T) {
+	testtier.Extended(t)
+	var took [2]time.Duration
+	for i := range took {
+		simulate(t, 1, func(w *world) {
+			w.orderKey = ""
+			w.segmentBytes = 16 << 20
+			w.durability = record.Buffered
+			w.endpoints[0].latency = 400 * time.Millisecond
+			w.leave(func(p *pod) {
+				for range 3 * tracking.DefaultWindow {
+					p.pushOne(0, sound)
+				}
+			})
+			began := time.Now()
+			if i == 0 {
+				w.restart(w.started[0].volume)
+			} else {
+				w.start()
+			}
+			w.await("the records", time.Minute, func() bool { return w.missing() == 0 })
+			took[i] = w.endpoints[0].lastArrival.Sub(began)
+		})
+	}
+	t.Logf("from the disk: %v; adopted: %v", took[0], took[1])
+	if took[1] > took[0]*3/2 {
+		t.Error("that is more than 1.5 times as long")
+	}
 }

@@ -103,6 +103,31 @@ func TestAParkedRecordIsParkedInTheNextPod(t *testing.T) {
 	})
 }
 
+// On its own disk, a letter does not expire for its age either.
+func TestAnOldLetterDoesNotExpireInTheNextPod(t *testing.T) {
+	for _, kind := range []deadletter.Kind{deadletter.Dead, deadletter.Failed} {
+		simulate(t, 1, func(w *world) {
+			w.maxAge = 5 * time.Minute
+			w.endpoints[0].rejects = true
+			w.endpoints[0].fails = true
+			p := w.start()
+			if kind == deadletter.Dead {
+				p.pushRejected()
+			} else {
+				p.pushFailing()
+			}
+			w.await("the letter", time.Minute, func() bool { return p.push(1).letters(kind) == 1 })
+			time.Sleep(2 * w.maxAge)
+			p.stop()
+			p = w.start()
+			time.Sleep(giveBackAfter / 2) // The oracle notices if the record leaves the bucket.
+			if n := p.letters(kind); n != 1 {
+				t.Errorf("the next pod has %d letters of the kind %d", n, kind)
+			}
+		})
+	}
+}
+
 func TestTidyingFailsWhileTheBucketKeepsADroppedRecord(t *testing.T) {
 	for _, atAdopter := range []bool{false, true} {
 		simulate(t, 1, func(w *world) {

@@ -169,6 +169,7 @@ func (p *pod) describeSinks(table *opening.Table) (all []engine.Sink) {
 			o := drain.Options{
 				OrderKey: p.w.orderKey, SpillBusyKeys: true, BackoffMax: 5 * time.Second, StopTimeout: 5 * time.Second,
 				BatchRecords: p.w.batchRecords, OpenRecord: table.ForFields(), FirstStored: table.FirstStored(),
+				MaxAge: p.w.maxAge,
 				Jitter: func() float64 { return p.w.jitter(time.Second).Seconds() },
 			}
 			return table.Wrap(endpointSink{e, p}), o, nil

@@ -38,6 +38,7 @@ type world struct {
 	padding      string
 	segmentBytes int64
 	durability   record.Durability
+	maxAge       time.Duration
 	window       int
 
 	pods, started []*pod

@@ -199,3 +199,14 @@ func TestAHeldSinkLeavesTheStoredSinksAlone(t *testing.T) {
 		t.Errorf("got %q, and it changes nothing: %t", got, plan.ChangesNothing)
 	}
 }
+
+func TestTheOnlySinkStaysNamedWhileItIsAheadForASource(t *testing.T) {
+	st := storedAfter("default=x/1")
+	cursor := st.Named["default"][0]
+	oldest := cursor.Next
+	cursor.Next.Index = 100
+	st.Named["default"][0] = cursor.Reroute(record.SourceSet{}, oldest)
+	if s := Make(st, configure("only=x"), Routes{}).Sinks[0]; s.ReturnsToLog {
+		t.Error("the sink returns to the log's cursor, and would get 99 records again")
+	}
+}

@@ -314,7 +314,7 @@ func TestPageShowsAnOutboxAndTheHandoff(t *testing.T) {
 	shown := eval[string](v, "document.body.innerText")
 	for _, want := range []string{
 		"standby; " + markup + `\u202e holds the lease`, "about 1,200", "+ withdrawn",
-		"204 records", "37 records; the oldest has waited 1 s", "2: 0 adopted, 1 unclaimed", markup + ": no sink",
+		"204 records", "37 records; the oldest has waited 1 s", "2: 0 adopted, 1 unclaimed", markup + ": no sink, 9 records",
 	} {
 		if !strings.Contains(shown, want) {
 			t.Errorf("the page lacks %q:\n%s", want, shown)
@@ -336,7 +336,8 @@ func statusWithOutboxAndHandoff(t *testing.T, text string) (st admin.Status) {
 	st.Handoff = &handoff.Status{
 		CopiedRecords: 204, UncopiedRecords: 37, UncopiedAgeSeconds: 1, ListedAt: new(time.Now()), OtherBacklogs: 2,
 		UnclaimedBacklogs: 1, Backlogs: []handoff.BacklogStatus{
-			{Name: text, State: handoff.BacklogNoSink}, {Name: strings.Repeat("long", 20), State: handoff.BacklogHeld},
+			{Name: text, State: handoff.BacklogNoSink, Records: 9},
+			{Name: strings.Repeat("long", 20), State: handoff.BacklogHeld},
 		},
 	}
 	return st

@@ -36,6 +36,21 @@ func TestConditionsOfTheHandoff(t *testing.T) {
 			handoff: handoff.Status{UnclaimedBacklogs: 1, BacklogsWithoutSink: 1, Backlogs: renamed},
 			want:    "handoff_unclaimed warn", says: `named "old\x1b" of type "http"`,
 		},
+		"a denied write": {
+			handoff: handoff.Status{Failure: "write to the bucket, which needs s3:PutObject: 403"},
+			want:    "handoff_failing warn", says: "set handoff.encryption",
+		},
+		"another destination": {
+			handoff: handoff.Status{
+				UnclaimedBacklogs: 1, BacklogsWithoutSink: 1,
+				Backlogs: []handoff.BacklogStatus{{Name: "api-httpx0a.2027", State: handoff.BacklogOtherDestination}},
+			},
+			want: "handoff_unclaimed warn", says: "weir drain adopt api-httpx0a",
+		},
+		"given back": {
+			handoff: handoff.Status{UnclaimedBacklogs: 1, Backlogs: []handoff.BacklogStatus{{State: handoff.BacklogGivenBack}}},
+			want:    "handoff_unclaimed warn", says: "has made no progress",
+		},
 		"refused": {
 			handoff: handoff.Status{RefusedObjects: 2, LastRefusal: "a\u202e: damaged"},
 			want:    "handoff_refused warn", says: `a\u202e: damaged. No weir can deliver it, so move it`,

@@ -70,6 +70,23 @@ func TestHandoffRefusesSinksThatEndOnThisMachine(t *testing.T) {
 	}
 }
 
+func TestHandoffRefusesEncryptionAndTrustThatCannotWork(t *testing.T) {
+	if !s3sink.Built {
+		t.Skip("this build has no S3 client")
+	}
+	for settings, want := range map[string]string{
+		"url = 's3://b'\nencryption = 'kms'":                      "handoff.encryption",
+		"url = 's3://b'\nkms_key = 'k'":                           `needs encryption = "aws:kms"`,
+		"url = 's3://b'\nencryption = 'aws:kms'\nkms_key = 'a b'": "contains spaces",
+		"url = 'http://127.0.0.1:1/b'\nca_file = 'ca.pem'":        "has no TLS",
+	} {
+		_, err := Load(setting.Source{Env: []string{"WEIR_CONFIG_TEXT=[handoff]\n" + settings + "\n" + handoffSink}})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", settings, err, want)
+		}
+	}
+}
+
 func TestCheckSaysWhatAHandoffDoesNotPromise(t *testing.T) {
 	const ofLinger = "even while the endpoint is healthy"
 	for linger, wantsWarning := range map[string]bool{"100ms": false, "2s": true} {

@@ -352,7 +352,7 @@ function handoff(h) {
 	const shown = 5;
 	const oldest = h.uncopied_records > 0 ? `; the oldest has waited ${time(h.uncopied_age_seconds)}` : "";
 	const others = `${count(h.other_backlogs)}: ${count(h.adopted_backlogs)} adopted, ${count(h.unclaimed_backlogs)} unclaimed`;
-	const backlog = b => ["Backlog", visible(`${b.name}: ${b.state.replace("_", " ")}`)];
+	const backlog = b => ["Backlog", visible(`${b.name}: ${b.state.replace("_", " ")}${b.records ? `, ${records(b.records)}` : ""}`)];
 	pairs("bucket", [
 		["Bucket", visible(h.target)],
 		["Copied", records(h.copied_records)],
