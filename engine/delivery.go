@@ -14,6 +14,7 @@ import (
 	"github.com/weir-agent/weir/engine/sinkplan"
 	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/internal/base/turn"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/sinks"
@@ -87,7 +88,10 @@ func (d *Delivery) open(unlimited *slog.Logger) error {
 func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
 	o.SourceSet = d.plan.Sources
 	o.Observer = observe.Drain(d.Log, d.outages, d.account)
+	rules := o.Host.Rules
 	o.Host = d.spec.Host
+	o.Host.Rules = rules
+	d.account.SetRules(rules)
 	o.Host.MaySkip = func(since time.Time) bool { return d.patience.isOver(since, o.NeverOvertake) }
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -103,6 +107,9 @@ func (d *Delivery) replace(fresh sinks.Sink, o drain.Options) error {
 	}
 	if d.state.drain != nil {
 		d.before = total(d.before, d.state.drain.Stats())
+	}
+	if d.state.drain != nil && rules.ID != d.state.options.Host.Rules.ID {
+		d.copies.RulesChanged()
 	}
 	d.patience.noteChange(d.state.options.NeverOvertake, o.NeverOvertake)
 	d.state.drain = next
@@ -172,6 +179,16 @@ func (d *Delivery) Restart(fresh sinks.Sink, o *drain.Options) error {
 
 // Sources returns the sources that the sink takes in this run.
 func (d *Delivery) Sources() record.SourceSet { return d.plan.Sources }
+
+// filtersNow returns the rules by which the drain would filter a record at present. A paused one filters nothing.
+func (d *Delivery) filtersNow() host.Rules {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.isPausedLocked() {
+		return host.Rules{}
+	}
+	return d.state.options.Host.Rules
+}
 
 // State returns the present state. It does no I/O.
 func (d *Delivery) State() State {

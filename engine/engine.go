@@ -70,7 +70,8 @@ type Sink struct {
 	Keeps   tally.SourceBits
 	Held    bool  // it stays paused, and the former sinks keep their records
 	Labels  []any // for its log output
-	// Open returns the sink, which the engine then owns. The engine sets SourceSet and Observer in the options.
+	// Open returns the sink, which the engine then owns. The engine sets SourceSet and Observer in the options,
+	// and keeps only the Rules of their Host.
 	Open func(*Delivery) (sinks.Sink, drain.Options, error)
 	// Host goes to each drain of the sink. The engine sets its Copies, MaySkip, Thresholds and Turns.
 	Host host.Options
@@ -240,6 +241,7 @@ func (e *Engine) openDelivery(s Sink, plan sinkplan.Sink, stored *sinkplan.Store
 	s.Host.Copies = copies
 	d := &Delivery{Queue: queue, account: account.Open(o), Log: e.opts.Log.With(s.Labels...), spec: s, plan: plan}
 	d.copies, d.patience = copies, &e.patience
+	copies.FilterBy(d.filtersNow)
 	e.Deliveries = append(e.Deliveries, d)
 	return d.open(e.opts.Unlimited.With(s.Labels...))
 }

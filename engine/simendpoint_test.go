@@ -63,6 +63,10 @@ type endpoint struct {
 	maySkip bool
 	options drain.Options
 	able    sinks.Abilities
+	// unwanted is what its rules leave out, and changed what they have begun or ceased to want in this period. A record
+	// that they have begun to want can follow later ones of its key.
+	unwanted, changed classes
+	requeued          map[record.ID]bool
 
 	latency time.Duration
 	outage  int         // the status of every answer, unreachable, or 0
@@ -105,9 +109,10 @@ func (p *endpoint) keepsOrder() bool { return p.options.OrderKey != "" || p.opti
 
 // connection is the sink of one engine.
 type connection struct {
-	world *world
-	to    *endpoint
-	disk  *vfstest.Disk
+	world    *world
+	to       *endpoint
+	disk     *vfstest.Disk
+	unwanted classes
 }
 
 func (c connection) Abilities() sinks.Abilities { return c.to.able }
@@ -122,6 +127,7 @@ func (c connection) Deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome 
 	w.mu.Lock()
 	latency := c.to.latency
 	w.checkCallOfCopiesLocked(c.to, b.Records)
+	c.checkRulesLocked(b.Records)
 	w.mu.Unlock()
 	isInTime := w.scheduler.Turns().Join().Sleep(ctx, latency)
 

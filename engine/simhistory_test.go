@@ -110,6 +110,7 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 		"damage to letters, and a crash before a removal":      9200903,
 		"a withdrawn copy is in the span of another":           7710526,
 		"a withdrawn copy is in both the WAL and the DLQ":      8810474,
+		"a key that is sent ahead has filtered neighbors":      104,
 		"a removal of letters fails, but reaches the disk":     8812953,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -123,8 +124,9 @@ func TestHistoriesThatFoundABug(t *testing.T) {
 // history draws the settings and the steps of a world.
 type history struct {
 	*world
-	order   drain.Options // all its sinks keep the same order
-	lastKey int           // of the quiet keys, which have one record each
+	order    drain.Options // all its sinks keep the same order
+	hasRules bool          // in the present period
+	lastKey  int           // of the quiet keys, which have one record each
 }
 
 func oneOf[T any](h *history, choices ...T) T { return choices[h.random.IntN(len(choices))] }
@@ -165,6 +167,7 @@ func (h *history) play() {
 	if h.oneIn(2) {
 		h.playRelay()
 	}
+	h.playRules()
 }
 
 // playGracefulChanges has no fault, so nothing excuses a duplicate or an inexact balance.
@@ -203,7 +206,7 @@ func (h *history) playPeriod() {
 	h.burst()
 	for range h.between(1, 5) {
 		h.wait()
-		oneOf(h, steps...)()
+		oneOf(h, h.withRules(steps)...)()
 	}
 	h.settle()
 }

@@ -55,6 +55,8 @@ func (w *world) owe(e *event) {
 		p.pushed++
 		if e.isAcked() {
 			p.acked++
+		}
+		if e.isAcked() && p.wants(e) {
 			w.debts = append(w.debts, &debt{event: e, to: p})
 		}
 	}
@@ -245,7 +247,7 @@ func (w *world) arriveLocked(p *endpoint, e *event) {
 	if e.copy != nil {
 		w.relay.arriveLocked(p, e.copy.row)
 	}
-	if !p.keepsOrder() || !e.isAcked() || e.mayBeLate || p.isOfRegainedSource(e) {
+	if !p.keepsOrder() || !e.isAcked() || e.mayBeLate || p.isOfRegainedSource(e) || e.class()&p.changed != 0 {
 		return
 	}
 	if isFirstTime && e.number < p.newest[e.key] {
@@ -378,8 +380,8 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 	want := func(holds bool, rule string) {
 		if !holds {
 			w.violated(p, "%s: pushed %d, acked %d, arrived %d (%d times), missing %v; the balance has stored %d, "+
-				"delivered %d, given up %d, unknown %d", rule, p.pushed, p.acked, p.firstTime, p.arrivals, missing,
-				stored, delivered, givenUp, b.Unknown)
+				"delivered %d, given up %d, filtered %d, unknown %d", rule, p.pushed, p.acked, p.firstTime, p.arrivals, missing,
+				stored, delivered, givenUp, b.Filtered-p.before.Filtered, b.Unknown)
 		}
 	}
 	admitted := max(givenUp, p.givenUpAtChange) + p.discardedAsRemoved
@@ -423,7 +425,9 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 		// A torn or failed save can store a cursor without its tally. The balance must then say "at least".
 		admitsGap := b.AtLeast && w.period.hadFault
 		// A record without an ack can be delivered from the page cache, and then vanish with its count in a power cut.
-		ackedArrivals := int64(len(slices.DeleteFunc(p.fresh, func(e *event) bool { return !e.isAcked() })))
+		// A crash can also take back the count of a delivery, and new rules then filter the record.
+		mayBeUncounted := func(e *event) bool { return !e.isAcked() || w.period.hadFault && e.class()&p.changed != 0 }
+		ackedArrivals := int64(len(slices.DeleteFunc(p.fresh, mayBeUncounted)))
 		want(admitsGap || ackedArrivals-givenUp <= delivered, "not counted")
 		want(admitsGap || !storesOnlyItsOwn || p.acked <= stored, "not stored")
 	}
@@ -432,6 +436,7 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 	p.before = b
 	p.pushed, p.acked, p.arrivals, p.firstTime = 0, 0, 0, 0
 	p.copies = 0
+	p.changed = 0
 	p.deselected = 0
 	p.givenUpAtChange = 0
 	p.discardedAsRemoved = 0

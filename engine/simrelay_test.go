@@ -50,6 +50,7 @@ type rowCopy struct {
 	row         *row
 	number      tracking.Number
 	withdrawnAt time.Time
+	unwantedBy  []*endpoint // by the rules of its term
 }
 
 // playRelay adds a tracked source, and lets it meet the steps of the other periods.
@@ -86,7 +87,7 @@ func (h *history) playRelayPeriod() {
 		if h.oneIn(2) {
 			r.step(h.between(1, 200))
 		}
-		oneOf(h, steps...)()
+		oneOf(h, h.withRules(steps)...)()
 		r.step(h.between(1, 200))
 	}
 	h.locked(func() {
@@ -276,7 +277,8 @@ func (r *relay) deleteFinished() {
 		done := r.stored[number].row
 		r.locked(func() {
 			for _, p := range r.endpoints {
-				if p.sources.Has(relaySource) && !done.arrived[p] && !done.givenUpBy[p] {
+				isWanted := p.sources.Has(relaySource) && !slices.Contains(r.stored[number].unwantedBy, p)
+				if isWanted && !done.arrived[p] && !done.givenUpBy[p] {
 					r.violated(p, "false notice: row %d is finished, but has not arrived", done.number)
 				}
 			}
@@ -301,6 +303,7 @@ func (r *relay) store(n int) {
 		e := r.newEvents(100, row.key)[0]
 		r.locked(func() {
 			e.copy = c
+			c.unwantedBy = slices.DeleteFunc(slices.Clone(r.endpoints), func(p *endpoint) bool { return p.wants(e) })
 			for p, status := range row.refusedWith {
 				p.refuses[e.number] = status
 			}
@@ -376,7 +379,7 @@ func (w *world) checkCallOfCopiesLocked(p *endpoint, records []record.Record) {
 func (r *relay) arriveLocked(p *endpoint, arrived *row) {
 	isFirstTime := !arrived.arrived[p]
 	arrived.arrived[p] = true
-	if !isFirstTime || !p.keepsOrder() || arrived.mayBeLate {
+	if !isFirstTime || !p.keepsOrder() || arrived.mayBeLate || classOf(0, arrived.key)&p.changed != 0 {
 		return
 	}
 	if r.newest[p] == nil {

@@ -167,6 +167,7 @@ func (w *world) newEndpoint(o drain.Options, able sinks.Abilities) *endpoint {
 	return &endpoint{
 		name: name, target: "the endpoint of " + name, options: o, able: able, latency: 100 * time.Millisecond,
 		refuses: map[int]int{}, arrived: map[int]bool{}, newest: map[int]int{}, latest: map[int]int{},
+		requeued: map[record.ID]bool{},
 	}
 }
 
@@ -175,8 +176,9 @@ func (w *world) connect(p *endpoint) (sinks.Sink, drain.Options) {
 	o := p.options
 	o.SpillBusyKeys = true
 	o.Jitter = func() float64 { return 0.5 }
+	o.Host.Rules = rulesWithout(p.unwanted)
 	w.openSinks.Add(1)
-	return connection{w, p, w.disk}, o
+	return connection{w, p, w.disk, p.unwanted}, o
 }
 
 func (w *world) sinks(*engine.Engine) (all []engine.Sink, _ error) {
@@ -422,8 +424,13 @@ func deadLettersOf(q engine.Queue) (ids []record.ID, places []record.Coordinate)
 }
 
 func (w *world) requeue() {
-	for _, d := range w.engine.Deliveries {
+	for i, d := range w.engine.Deliveries {
 		if ids, _ := deadLettersOf(d.Queue); len(ids) > 0 {
+			w.locked(func() {
+				for _, id := range ids {
+					w.endpoints[i].requeued[id] = true
+				}
+			})
 			_, err := d.Letters.Requeue(context.Background(), ids...)
 			w.tell("requeue %d of %s: error %v", len(ids), d.Name, err)
 		}

@@ -1,12 +1,12 @@
 // Package account keeps each sink's balance:
 //
-//	stored = delivered + waiting + parked + dead + given up + withdrawn + unknown
+//	stored = delivered + waiting + parked + dead + given up + withdrawn + filtered + unknown
 //
 // A record that a sink takes is in one of three places, and each place has one owner:
 //
 //	in the log, not finished    the log and the sink's cursor count it as waiting
 //	in the dead-letter store    the store counts it as parked or dead, or as waiting if a busy key has spilled it
-//	finished                    the tally counts it as passed, given up or withdrawn, in one step with the cursor
+//	finished                    the tally counts it as passed, given up, withdrawn or filtered, with the cursor
 //
 // A record counts as delivered only when the endpoint accepts it. One that was passed, and is neither delivered nor
 // in the store nor known to have left it, is unknown. Nothing here is on the way of an ack.
@@ -24,6 +24,7 @@ import (
 	"hash/fnv"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weir-agent/weir/drain/deadletter"
@@ -58,6 +59,7 @@ type Options struct {
 type Account struct {
 	opts   Options
 	shards []*Shard
+	rules  atomic.Pointer[ruleSet] // never nil after Open
 
 	discarding sync.Mutex // held during Discard
 	inheriting sync.Mutex // held during Inherit
@@ -75,6 +77,7 @@ type Account struct {
 // Open continues a sink's account, or begins one with its backlog and letters. Its drain must not be running.
 func Open(o Options) *Account {
 	a := &Account{opts: o, discardAs: tally.Discarded}
+	a.rules.Store(new(ruleSet))
 	for n, cursor := range o.Cursors {
 		a.shards = append(a.shards, a.openShard(n, cursor))
 	}

@@ -46,6 +46,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (Balance, Losses) {
 		b.AtLeast = b.AtLeast || s.tally.Gaps > 0 || s.tally.Total[tally.Uncounted] > 0
 		b.Delivered += int64(s.tally.Delivered)
 		b.Withdrawn += int64(s.tally.Withdrawn)
+		b.Filtered += int64(s.tally.Filtered)
 		total.Add(s.tally.Total)
 		losses.Add(s.tally.Unacknowledged)
 	}
@@ -61,8 +62,9 @@ func (a *Account) Balance(unreadable []segfile.Damage) (Balance, Losses) {
 	skipped := a.skippedLocked(unreadable)
 	lostInLog := count(tally.Expired) + count(tally.Discarded) + count(tally.OverLimit) + count(tally.Damaged)
 	b.Stored = inLog + skipped + lostInLog + count(tally.Passed) + count(tally.Inherited) - count(tally.Moved)
-	b.Stored += b.Withdrawn
+	b.Stored += b.Withdrawn + b.Filtered
 	b.Waiting = u.Waiting() + skipped
+	b.AtMost = b.Waiting > 0 && a.Rules().ID != 0
 	compare(&b)
 	losses.Unknown = max(b.Unknown-int64(first.Store.AcknowledgedUnknown), 0)
 	return b, losses
@@ -70,7 +72,7 @@ func (a *Account) Balance(unreadable []segfile.Damage) (Balance, Losses) {
 
 // compare sets b.Unknown to the stored records that the other figures do not explain.
 func compare(b *Balance) {
-	undelivered := b.Waiting + b.Parked + b.Dead + b.GivenUp + b.Withdrawn
+	undelivered := b.Waiting + b.Parked + b.Dead + b.GivenUp + b.Withdrawn + b.Filtered
 	// A letter on its way into or out of the queue is in two figures. Claim too few deliveries for that moment.
 	b.Stored = max(b.Stored, undelivered)
 	b.Delivered = min(b.Delivered, b.Stored-undelivered)

@@ -10,7 +10,7 @@ import (
 // The status has these types, so their JSON names must not change.
 
 // Balance accounts for the records of one sink: Stored is the sum of Delivered, Waiting, Parked, Dead, GivenUp,
-// Withdrawn and Unknown. It goes on across restarts.
+// Withdrawn, Filtered and Unknown. It goes on across restarts.
 type Balance struct {
 	Since     time.Time `json:"since"`
 	Stored    int64     `json:"stored"`
@@ -23,6 +23,10 @@ type Balance struct {
 	// Withdrawn counts the copies that their source took back, because it still has the original or no longer needs to
 	// send it. They are neither delivered nor lost.
 	Withdrawn int64 `json:"withdrawn,omitempty"`
+	// Filtered counts the records that the sink's rules have left out. They are no loss.
+	Filtered int64 `json:"filtered,omitempty"`
+	// AtMost means that Waiting may have records that the sink's rules will leave out.
+	AtMost bool `json:"waiting_at_most,omitempty"`
 	// Unknown counts the stored records that no other figure explains.
 	Unknown int64 `json:"unknown"`
 	// AtLeast means that damage, a discard without a key, or a run of an earlier release, hides some records from Stored

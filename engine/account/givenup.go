@@ -7,12 +7,14 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// GivenUp counts letters that have expired, or are discarded or withdrawn, and then calls remove. They count as if
-// they had moved back to the log, and were given up there, which is how earlier releases read those kinds.
+// GivenUp counts letters that have expired, or are discarded, withdrawn or filtered, and then calls remove. They count
+// as if they had moved back to the log, and were given up there, which is how earlier releases read those kinds.
 func (s *Shard) GivenUp(kind tally.Kind, letters []record.Coordinate, remove func() error) error {
 	a := s.account
-	isGone := func(l record.Coordinate) bool { return !a.opts.Letters.Has(l.ID) }
-	letters = slices.DeleteFunc(slices.Clone(letters), isGone)
+	letters = a.stillQueued(letters)
+	if kind == tally.Filtered {
+		return a.filterLetters(letters, remove)
+	}
 	a.mu.Lock()
 	if kind == tally.Discarded {
 		kind = a.discardAs
@@ -33,12 +35,16 @@ func (s *Shard) GivenUp(kind tally.Kind, letters []record.Coordinate, remove fun
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	letters = slices.DeleteFunc(letters, isGone)
+	letters = a.stillQueued(letters)
 	for _, home := range a.shards { // the drain repeats the call
 		home.takeBackGivenUp(kind, positions(home.number, letters))
 		home.noteLocked()
 	}
 	return err
+}
+
+func (a *Account) stillQueued(letters []record.Coordinate) []record.Coordinate {
+	return slices.DeleteFunc(slices.Clone(letters), func(l record.Coordinate) bool { return !a.opts.Letters.Has(l.ID) })
 }
 
 // takeBackGivenUp undoes GivenUp for letters that are still in the queue.

@@ -113,13 +113,13 @@ func (to Recipient) requeue(ctx context.Context, letters []deadletter.Letter) er
 	return nil
 }
 
-// lacking returns the letters of the sink's sources, except those whose records it is known to have finished in another
+// lacking returns the letters that the sink selects, except those whose records it is known to have finished in another
 // way than by skipping them.
 func (a *Account) lacking(letters []deadletter.Letter) []deadletter.Letter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(letters), func(l deadletter.Letter) bool {
-		if !a.opts.Sources.Has(l.Source) {
+		if !a.opts.Sources.Has(l.Source) || !a.Rules().Wants(&l.Record) {
 			return true
 		}
 		s, pos := a.place(l.Segment, l.Index)

@@ -56,10 +56,14 @@ func (a *Account) reconcileLetters() {
 		a.inheritSurplus()
 	case !keyMissing: // otherwise the key may hide that the letters were removed
 		a.takeBackLeaving()
+		a.takeBackFiltering()
 		a.takeBackDelivered(-a.shortfallLocked())
 	}
 	if !keyMissing {
 		a.inheritSurplus()
+	}
+	for _, s := range a.shards {
+		s.tally.Filtering = 0
 	}
 
 	store.Unknown = min(seen.Unknown, a.unknownLocked()) // an operator may have restored the files

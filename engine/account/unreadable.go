@@ -47,14 +47,22 @@ func (a *Account) SharesPositions(records []record.Record) bool {
 	})
 }
 
-// Reclaimed notes that skipped records are with the sinks that take them.
+// Reclaimed notes that skipped records are with the sinks that take them, and counts the filtered ones.
 func (a *Account) Reclaimed(records []record.Record) {
 	all := make([]record.Coordinate, len(records))
+	var unwanted []record.Coordinate
 	for i := range records {
-		all[i] = records[i].Coordinate
+		r := &records[i]
+		all[i] = r.Coordinate
+		if a.opts.Sources.Has(r.Source) && !a.Rules().Wants(r) && !a.opts.Letters.Has(r.ID) {
+			unwanted = append(unwanted, r.Coordinate)
+		}
 	}
 	a.mu.Lock()
 	for _, s := range a.shards {
+		filtered := positions(s.number, unwanted)
+		countedEarlier := filtered.Without(s.tally.Ranges(tally.Unreadable))
+		s.addLocked(tally.Outcome{Kind: tally.Filtered, Records: filtered.Without(countedEarlier).Count()})
 		s.tally.Forget(positions(s.number, all), tally.Unreadable)
 		s.noteLocked()
 	}

@@ -21,8 +21,8 @@ type Part struct {
 	Records []record.Record
 	// Letters has those of Records that are dead or parked, and may have further ones.
 	Letters map[record.ID]*deadletter.Letter
-	// Seen has the positions that were read, including those of other sources' records. No waiting record lies between
-	// them.
+	// Seen has the positions that were read, including those of records that the sink does not take. No waiting record
+	// lies between them.
 	Seen tally.Ranges
 	// Next is where the next call should continue.
 	Next wab.Position
@@ -101,7 +101,7 @@ func (w *Waiting) readAt(shard int, at wab.Position, letters *letterCursor, foun
 		return found, isSeen && len(found) > 0, err
 	}
 	isAlsoLetter := slices.ContainsFunc(found, func(r record.Record) bool { return r.ID == inLog.ID })
-	if !isAlsoLetter && s.takes(inLog.Source, at) && !w.ignores(inLog.Source) {
+	if !isAlsoLetter && s.takes(inLog.Source, at) && !w.ignores(inLog.Source) && w.account.Rules().Wants(inLog) {
 		found = append(found, *inLog)
 	}
 	return found, isSeen, nil

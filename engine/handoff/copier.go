@@ -47,6 +47,7 @@ type copier struct {
 	marks    marks
 	progress progress
 	shards   []shardCopies
+	rules    uint64 // the version of the sink's rules
 
 	backlogs []*ownBacklog
 	current  *ownBacklog // the one that gets new objects, or nil
@@ -145,6 +146,10 @@ func (c *copier) look(g goal) {
 	c.views = c.waiting.Look()
 	c.marks.add(c.views)
 	c.collect()
+	if rules := c.waiting.RulesVersion(); rules != c.rules { // What was passed over may be wanted now.
+		c.rules = rules
+		c.coverOnlyClaims()
+	}
 	if c.current != nil {
 		if of, _ := c.current.name.sink(); of != c.sink.id() { // A reload has changed the destination.
 			c.retire(c.current)

@@ -48,6 +48,9 @@ func (c *copier) publish() {
 		shard := o.name.shard
 		records := min(int64(o.name.records), int64(o.claim.Count()))
 		switch {
+		case o.isCopy() && o.rules != c.rules: // It may lack records that the present rules want.
+			f.unread += int64(o.claim.Count())
+			lacksCopy[shard] = tally.Union(lacksCopy[shard], o.claim)
 		case o.isCopy():
 			f.copied += records
 		case o.needsUpload() && o.replaces == nil:

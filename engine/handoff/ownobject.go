@@ -56,6 +56,8 @@ type ownObject struct {
 	// reused has the positions at which it has a letter of another data directory, and lacks the log's later record.
 	reused tally.Ranges
 	keyID  uint32
+	// rules is the version of the rules that chose its records, or 0 if it is listed.
+	rules uint64
 
 	// These describe it as it was encoded, and are unknown if it is listed: the size of its claim, and the positions
 	// that it marks as dead and as parked.

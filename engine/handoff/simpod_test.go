@@ -172,6 +172,7 @@ func (p *pod) describeSinks(table *opening.Table) (all []engine.Sink) {
 				MaxAge: p.w.maxAge,
 				Jitter: func() float64 { return p.w.jitter(time.Second).Seconds() },
 			}
+			o.Host.Rules = p.w.rules
 			return table.Wrap(endpointSink{e, p}), o, nil
 		}
 		all = append(all, engine.Sink{

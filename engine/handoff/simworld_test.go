@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/test/turntest"
 	"github.com/weir-agent/weir/sinks"
@@ -24,6 +25,8 @@ import (
 
 // world is a fleet, its bucket and its endpoints.
 type world struct {
+	rules host.Rules // of each sink that opens
+
 	env
 	t     *testing.T
 	luck  *rand.Rand // guarded by mu

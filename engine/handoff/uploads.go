@@ -183,7 +183,7 @@ func (c *copier) needsReplacement(o *ownObject, keyID uint32) bool {
 	if !o.isCopy() || o.replacedInLook == c.looks {
 		return false
 	}
-	if o.backlog != c.current || o.keyID != keyID {
+	if o.backlog != c.current || o.keyID != keyID || o.rules != c.rules {
 		return true
 	}
 	if o.state == listed {
@@ -255,7 +255,7 @@ func (c *copier) addObject(shard int, part account.Part, records []uplink.Record
 	}
 	o := &ownObject{
 		backlog: c.currentBacklog(), name: name, claim: part.Seen, positions: part.Seen.Count(),
-		createdAt: c.marks.latest().at,
+		createdAt: c.marks.latest().at, rules: c.rules,
 	}
 	marks := letterMarks{}
 	for i := 0; i < len(records) && len(part.Letters) > 0; i++ {

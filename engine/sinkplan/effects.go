@@ -24,12 +24,14 @@ type Effect struct {
 	Gains uint64 // the sink will get them, and would not have
 	Loses uint64 // they wait for the sink, which gives them up
 	Stay  uint64 // they keep waiting for the sink, although it does not select them, or is removed or held
+	// Filters counts those that wait for a sink whose selection changes, and that its rules leave out.
+	Filters uint64
 	// HasUncounted means that Loses or Stay lacks an unknown number of records.
 	HasUncounted bool
 }
 
 // Effects returns the effect on each sink by its name, including the removed ones. It reads the backlog only if the
-// sinks or their sources change, and changes nothing. After an error, the result counts what could not be read as Effect
+// sinks or their selections change, and changes nothing. After an error, the result counts what could not be read as Effect
 // describes.
 func (p *Plan) Effects(data vfs.FS, codec *segment.Codec) (map[string]*Effect, error) {
 	effects := map[string]*Effect{}
@@ -72,6 +74,7 @@ type cursorChange struct {
 	isAdded       bool // before then means nothing
 	isRemoved     bool
 	loses, stays  tally.SourceBits
+	wants         func(*record.Record) bool // may be nil
 }
 
 // shardChange has the changes of all sinks in one shard.
@@ -82,6 +85,9 @@ func (p *Plan) changeOf(data vfs.FS, shard int, effects map[string]*Effect) (all
 	join := p.JoinAt(shard, segfile.Position{Segment: math.MaxUint64})
 	for _, s := range p.Sinks {
 		c := cursorChange{effect: effects[s.Name], isAdded: s.Origin == Added, loses: s.Loses}
+		if !s.isUnchanged {
+			c.wants = s.Wants
+		}
 		c.before = s.Former[shard]
 		if len(c.before.Routes) == 0 { // it is the log's cursor, or is lost
 			c.before = c.before.Reroute(s.Loses.With(tally.BitsOf(s.Sources)).Set(), log.Next)
@@ -116,7 +122,7 @@ func (all shardChange) countSegment(data vfs.FS, info segfile.Info) error {
 	_, err := segfile.Walk(data, info, func(r *record.Record, d *segfile.Damage) error {
 		if r != nil {
 			next.Index = r.Index
-			all.countRecord(r.Source, next)
+			all.countRecord(r, next)
 			next.Index++
 		} else if d.Unreadable { // other damage counts as a loss of its own
 			all.countUnread(segfile.Position{Segment: info.Number, Index: d.FirstIndex}, d.Lost)
@@ -135,12 +141,17 @@ func (all shardChange) countSegment(data vfs.FS, info segfile.Info) error {
 	return err
 }
 
-func (all shardChange) countRecord(source record.Source, pos segfile.Position) {
+func (all shardChange) countRecord(r *record.Record, pos segfile.Position) {
+	source := r.Source
 	for _, c := range all {
 		waited := !c.isAdded && c.before.Needs(source, pos)
 		switch waits := c.after.Needs(source, pos); {
 		case waited && c.loses.Has(source):
 			c.effect.Loses++
+		case waits && c.wants != nil && !c.wants(r):
+			if waited {
+				c.effect.Filters++
+			}
 		case waits && c.stays.Has(source):
 			c.effect.Stay++
 		case waits && !waited:

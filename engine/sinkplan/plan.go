@@ -34,7 +34,7 @@ type Cursors = map[int]cursorfile.State
 
 // Traits is what a later start must know about a sink, when its settings may be gone.
 type Traits struct {
-	// Target is a digest of the sink's destination, and Selection one of the sources and paths that it selects. Together
+	// Target is a digest of the sink's destination, and Selection one of its sources, paths and rules. Together
 	// they are its identity. A sink without a Target is never taken for a renamed sink.
 	Target    string `json:"target"`
 	Selection string `json:"selection,omitempty"`
@@ -52,6 +52,8 @@ type Configured struct {
 	Selects record.SourceSet
 	// Keeps has further sources, which the configuration no longer has. The sink takes those of them that it had.
 	Keeps tally.SourceBits
+	// Wants, unless it is nil, reports whether the sink's rules select a stored record. Only Effects calls it.
+	Wants func(*record.Record) bool
 	// IsHeld says that the sink delivers nothing in this run.
 	IsHeld bool
 }

@@ -12,8 +12,8 @@
 //
 // # Invariants
 //
-//   - A copy is reported as finished only on proof: each sink of its source has accepted it, or an operator has dropped
-//     its letter. The source may then delete the original.
+//   - A copy is reported as finished only on proof: each sink of its source has accepted or filtered it, or an operator
+//     has dropped its letter. The source may then delete the original.
 //   - No copy is sent after an earlier one has left undelivered, because that ends the term. The source begins another,
 //     and stores its originals again from the oldest. Term.Withdraw and Options.FinishesGivenUp are the exceptions.
 //
@@ -24,6 +24,7 @@
 //	waiting         held       its Past is Parked or Rejected, and the drain has stored it without a call
 //	waiting         held       the drain has stored it in the DLQ, as parked, spilled or dead
 //	waiting, held   finished   the sink accepts it
+//	any             finished   the sink's rules leave it out, which is no confirmation; new rules end the term
 //	held            finished   an operator drops its letter
 //	waiting, held   finished   it expires or is discarded, with Options.FinishesGivenUp
 //	waiting, held   (lost)     it leaves in any other way, which ends the term

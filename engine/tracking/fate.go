@@ -76,7 +76,7 @@ func (t *Term) applyLocked(o outcome) {
 		switch {
 		case o.kind == tally.Passed:
 			t.advanceLocked(c, o.sink, Held)
-		case isOnPurpose && t.source.opts.FinishesGivenUp:
+		case o.kind == tally.Filtered, isOnPurpose && t.source.opts.FinishesGivenUp:
 			t.advanceLocked(c, o.sink, finished)
 		case isOnPurpose:
 			t.endLocked(fmt.Errorf("%w: its sink has given up the backlog", ErrCopyLost))

@@ -20,6 +20,7 @@ type Sink struct {
 	name    string
 	sources record.SourceSet
 	letters *deadletter.Store
+	rules   func() host.Rules // see FilterBy
 
 	// Guarded by tracker.mu:
 	places account.Places
@@ -236,6 +237,7 @@ func (s *Sink) Counted(shard int, o tally.Outcome) {
 	// The calls report what is accepted, and Dropping what is dropped, by the ids of the records.
 	movesCopies := []tally.Kind{
 		tally.Passed, tally.Expired, tally.Discarded, tally.OverLimit, tally.Damaged, tally.Unreadable, tally.Uncounted,
+		tally.Filtered,
 	}
 	hasNewLetters := o.Kind == tally.Inherited && o.Records > 0
 	if !hasNewLetters && !slices.Contains(movesCopies, o.Kind) {

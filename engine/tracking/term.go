@@ -70,6 +70,7 @@ func (t *Term) Continue(payloads [][]byte, pasts [][]Past) (first Number, err er
 	}
 	if refusal == nil && err == nil {
 		copies = t.copiesOf(&ticket, payloads, pasts)
+		t.filter(copies, payloads)
 	}
 
 	t.source.mu.Lock()

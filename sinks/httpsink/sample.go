@@ -26,13 +26,15 @@ func (o Options) Sample() (string, error) {
 		return "", err
 	}
 	defer s.Close() // nothing was sent
+	s.cfg.showsNames = true
 	records := s.cfg.samples()
 	sent := new(captureTransport)
 	batch := sinks.Batch{Records: records, Key: record.BatchKey(records)}
 	a := &attempt{Attempt: s.client.BeginDry(sent), sink: s, batch: batch, dry: true, sample: true}
 	defer a.Release()
 	out := a.send(context.Background())
-	if sent.request == nil && jsonPath.MatchString(o.Record) { // real records may have values of other types
+	readsRecord := jsonPath.MatchString(o.Record) || len(s.cfg.templateFields) > 0
+	if sent.request == nil && readsRecord { // real records may have values of other types
 		return "(not shown, because the template needs a real record: use weir sink try)\n", nil
 	}
 	if sent.request == nil {

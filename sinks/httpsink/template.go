@@ -33,6 +33,9 @@ type templateRecord struct {
 	Appended time.Time
 	Time     time.Time // see render.DistinctTime
 	Host     string    // the machine that first stored the record
+
+	record   *field.Record
+	settings *settings
 }
 
 // templateFuncs are the extra functions available in sink.http.record.
@@ -84,12 +87,13 @@ func (s *settings) checkTemplate(f *setting.Faults) {
 		f.Add("record", "needs format = %q or %q", FormatTemplate, FormatRaw)
 		return
 	}
-	t, err := template.New("record").Funcs(templateFuncs).Option("missingkey=error").Parse(s.Record)
+	t, fields, err := parseTemplate(s.Record)
 	if err != nil {
 		f.Add("record", "%s", templateReason(err))
 		return
 	}
 	s.template = t.Funcs(escapeFuncs)
+	s.templateFields = fields
 	s.escapeActions(t)
 	// Report only unknown fields of templateRecord. Real records may have .JSON keys that the
 	// sample lacks.
@@ -103,6 +107,9 @@ func (s *settings) checkTemplate(f *setting.Faults) {
 // templateReason formats a text/template error without its file position, since there is no file.
 func templateReason(err error) string {
 	text := strings.TrimPrefix(err.Error(), "template: ")
+	if _, reason, ok := strings.Cut(text, "error calling Field: "); ok {
+		return reason
+	}
 	if _, rest, ok := strings.Cut(text, `<.`); ok {
 		text = "<." + rest
 	}
@@ -116,7 +123,7 @@ func (s *settings) execute(w io.Writer, r *field.Record, reserve storedhttp.Rese
 	}
 	values := templateRecord{
 		Payload: string(r.Payload), ID: r.ID.String(), Segment: r.Segment, Index: r.Index, Appended: r.Appended.UTC(),
-		Time: render.DistinctTime(r.Record, at), Host: s.fields.HostOf(r.Record),
+		Time: render.DistinctTime(r.Record, at), Host: s.fields.HostOf(r.Record), record: r, settings: s,
 	}
 	if strings.Contains(s.Record, "JSON") {
 		if err := jsonError(r.Payload); err != nil {

@@ -31,6 +31,9 @@ type Config struct {
 	// Preview, if not nil, prints what a valid configuration would do to the stored data. It fails if
 	// the two do not fit.
 	Preview func(cfg setting.Config, w io.Writer) error
+	// Question, if not nil, adds flags to config check. The function that it returns prints what they ask about a valid
+	// configuration.
+	Question func(*pflag.FlagSet) func(cfg setting.Config, w io.Writer) error
 	// Starter, if not nil, returns the short configuration that config init writes for --sink-url and
 	// --sink.
 	Starter func(StarterRequest) (Starter, error)
@@ -157,6 +160,10 @@ func (c Config) checkCommand() *cobra.Command {
 		cmd.Long += " Also says what the configuration would do to the records in the data directory."
 	}
 	strict := cmd.Flags().Bool("strict", false, "exit with status 2 if a setting gets a warning")
+	answer := func(setting.Config, io.Writer) error { return nil }
+	if c.Question != nil {
+		answer = c.Question(cmd.Flags())
+	}
 	source := c.Source(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cfg := c.New()
@@ -188,6 +195,9 @@ func (c Config) checkCommand() *cobra.Command {
 				fmt.Fprint(cmd.OutOrStdout(), &effect)
 				return err
 			}
+		}
+		if err := answer(cfg, &effect); err != nil {
+			return Usage(err)
 		}
 		fmt.Fprint(cmd.OutOrStdout(), "the configuration is valid\n", &effect)
 		return nil

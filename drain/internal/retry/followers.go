@@ -67,8 +67,8 @@ func (k *keyOrder) lacksNext(c attempt) bool {
 	return c.lane.cache.get(endOfNext.Value.ref) == nil
 }
 
-// extend adds followers to a call whose sink delivers no record after one that fails. A key ends before a withdrawn
-// letter, which is removed when it has become the first.
+// extend adds followers to a call whose sink delivers no record after one that fails. A key ends before a withdrawn or
+// filtered letter, which is removed when it has become the first.
 func (k *keyOrder) extend(c *attempt, room pace.Size) {
 	l := c.lane
 	l.visitFollowers(k.movingKeys(c.entries), room.Records, func(next follower) bool {
@@ -78,7 +78,7 @@ func (k *keyOrder) extend(c *attempt, room pace.Size) {
 		if isTaken || letter == nil || len(letter.Payload) > room.Bytes || !k.store.Has(letter.ID) {
 			return false
 		}
-		if k.sender.IsWithdrawn(&letter.Record) {
+		if k.sender.IsWithdrawn(&letter.Record) || isFiltered(k.sender, letter) {
 			return false
 		}
 		room.Bytes -= len(letter.Payload)

@@ -64,6 +64,7 @@ func (*rig) GivenUp(_ tally.Kind, _ []record.Coordinate, remove func() error) er
 
 func (*rig) LeftBacklog(deadletter.Letter)    {}
 func (*rig) Expired([]deadletter.Letter)      {}
+func (*rig) Filtered([]deadletter.Letter)     {}
 func (r *rig) InvalidOutcomes()               { r.t.Error("invalid outcomes") }
 func (*rig) Panicked(_ bool, value any) error { panic(value) }
 

@@ -117,7 +117,7 @@ func (w *worker) sendNext(l *lane, now time.Time) (again time.Time, ok bool) {
 		w.disk.readDue(l, now)
 		return time.Time{}, false
 	}
-	if w.withdraw(l, due, letters, now) || w.expire(l, due, letters, now) {
+	if w.withdraw(l, due, letters, now) || w.filter(l, due, letters, now) || w.expire(l, due, letters, now) {
 		return time.Time{}, true
 	}
 	c := attempt{lane: l, letters: letters, lastSuccess: l.queue.LastSuccess()}
@@ -188,6 +188,23 @@ func (w *worker) withdraw(l *lane, entries []*entry, letters []*deadletter.Lette
 		}
 	}
 	return found
+}
+
+// filter removes the letters that the sink's rules have come to leave out, and reports whether there were any.
+func (w *worker) filter(l *lane, entries []*entry, letters []*deadletter.Letter, now time.Time) (found bool) {
+	for i, letter := range letters {
+		if isFiltered(w.sender, letter) {
+			l.queue.Remove(entries[i])
+			w.disk.filtered(entries[i], *letter, now)
+			found = true
+		}
+	}
+	return found
+}
+
+// isFiltered is never true for a requeued letter, because somebody has asked for that one to be sent.
+func isFiltered(s *send.Sender, letter *deadletter.Letter) bool {
+	return letter.Kind() != deadletter.Requeued && !s.Rules.Wants(&letter.Record)
 }
 
 // expire gives up the letters that are backlog and too old, and reports whether there were any.

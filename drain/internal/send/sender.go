@@ -26,6 +26,7 @@ type Config struct {
 	Waits          pace.Waits
 	Cutoff         <-chan struct{} // see host.Options
 	Copies         host.Copies     // likewise; it may be nil
+	Rules          host.Rules      // likewise
 	Turns          turn.Scheduler
 }
 

@@ -123,6 +123,7 @@ func (w *pending) admit(b source.Batch) {
 	if b.Len() > 0 {
 		before.To = b.Start()
 	}
+	w.tracker.Filter(b.Filtered)
 	w.tracker.Skip(before)
 	w.reporter.Admitted(b)
 

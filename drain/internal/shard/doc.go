@@ -2,8 +2,9 @@
 // when the cursor moves. It owns the records from the moment that they are read until they are acknowledged. It gets
 // the drain's options as a Config, and reports to the drain's statistics through a Reporter.
 //
-// Invariant: the cursor passes a record only once it is delivered, expired, withdrawn or in the dead-letter store. A
-// session keeps nothing else that a restart needs, so it can end at any time, and the next one begins at the cursor.
+// Invariant: the cursor passes a record only once it is delivered, filtered, expired, withdrawn or in the dead-letter
+// store. A session keeps nothing else that a restart needs, so it can end at any time, and the next one begins at the
+// cursor.
 //
 // # Parts
 //
@@ -31,6 +32,7 @@
 //
 //	from       to         when
 //	unread     ready      the window admits its batch, or a search or the freshReader finds it ahead
+//	unread     filtered   the sink's rules leave it out; also from waiting, unless it is requeued
 //	ready      unread     the freshReader skips it
 //	ready      sending    its lane and the pace allow a call
 //	ready      blocked    its order key waits for an earlier record

@@ -221,6 +221,7 @@ func (f *freshReader) admit(now time.Time) {
 	if b.Len() > 0 {
 		before.To = b.Start()
 	}
+	w.tracker.Filter(b.Filtered)
 	w.tracker.Skip(before)
 	known := tally.Union(w.admittedAhead(b), []wab.Range{{To: w.tracker.Read()}}, w.tracker.Acked())
 	for _, part := range parts {

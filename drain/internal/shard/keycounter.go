@@ -9,6 +9,7 @@ import (
 	"github.com/weir-agent/weir/drain/internal/window"
 	"github.com/weir-agent/weir/internal/delivery/order"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -101,6 +102,9 @@ func (c *keyCount) add(b source.Batch, mostMemory int) {
 			}
 			first := part.Pick([]int{i})
 			first.Records[0].Payload = bytes.Clone(first.Records[0].Payload) // it would otherwise pin its batch
+			if len(b.Filtered) > 0 {                                         // the tracker does not know them yet, so the span must not acknowledge them
+				first.Spans = []wab.Range{tally.Run(first.Start(), 1)}
+			}
 			c.firsts = append(c.firsts, first)
 			c.firstsMemory += window.MemoryOf(first)
 		}

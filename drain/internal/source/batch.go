@@ -2,6 +2,7 @@ package source
 
 import (
 	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/internal/storage/tally"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -12,8 +13,10 @@ type Batch struct {
 	// SaveEnd is set if End depends on timing and must be stored before the batch is sent. Otherwise the batch could
 	// get a different end and key after a restart, and the endpoint would not recognize the duplicate.
 	SaveEnd bool
-	// Skipped counts the records before End that Config.Sources filtered out.
+	// Skipped counts the records before End that Config.Sources or Config.Rules have left out.
 	Skipped uint64
+	// Filtered has the positions of those that Config.Rules have left out. No range spans segments.
+	Filtered tally.Ranges
 	// AckedEarlier counts the records before End that an earlier run has acknowledged.
 	AckedEarlier int
 	// Parts has the records of each stream, with their keys, in the order of their first records.

@@ -19,7 +19,7 @@ type Batcher struct {
 	turn       turn.Turn
 	config     Config
 	limit      pace.Size // of a batch
-	reader     *shardReader
+	reader     *ruleReader
 	boundaries []wab.Position
 	acked      tally.Ranges    // acknowledged by an earlier run
 	dropped    int             // how many of those reread has dropped since the previous batch
@@ -39,6 +39,7 @@ func (r *Batcher) next(ctx context.Context) (Batch, error) {
 	}
 	b.Skipped = r.reader.Others() - r.skipped
 	r.skipped += b.Skipped
+	b.Filtered = r.reader.takeFiltered(b.End)
 	b.Spans = spansOf(b.Records, b.End)
 	b.AckedEarlier = r.dropped + b.Len() - b.Without(r.acked).Len()
 	r.dropped = 0

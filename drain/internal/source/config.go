@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/drain/internal/route"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/wab/record"
 )
 
@@ -14,6 +15,7 @@ const RetryDelay = time.Second
 type Config struct {
 	Router  *route.Router
 	Sources record.SourceSet // other records are skipped
+	Rules   host.Rules       // the records that they leave out are skipped too, and counted as filtered
 	Linger  time.Duration
 	Flush   *Flush
 	// OwnsProcess is that of host.Options.

@@ -38,15 +38,19 @@ func (l *Log) Discard(to wab.Position, reread []record.Source, count func(discar
 	unacked := tally.Ranges{{From: at, To: to}}.Without(acked)
 	hasUncounted := l.includesUnreadSegment(unacked) // before the count, because the segment may be read meanwhile
 	holes := l.Layout().Within(unacked)
-	skipped, copies := l.classify(holes, reread)
+	skipped, filtered, copies := l.classify(holes, reread)
 	discarded := uint64(holes.Count()) - skipped - copies.Count()
 	count(discarded, skipped)
 
 	l.oldBoundaries = nil
-	outcome := tally.Outcome{
-		Kind: tally.Discarded, Records: discarded, Ranges: unacked, Copies: copies, HasUncounted: hasUncounted,
+	var outcomes []tally.Outcome
+	if filtered > 0 { // their positions could take too much memory
+		outcomes = append(outcomes, tally.Outcome{Kind: tally.Filtered, Records: filtered})
 	}
-	l.Confirm(Checkpoint{Cursor: to, Acked: acked.After(to), Outcomes: []tally.Outcome{outcome}})
+	outcomes = append(outcomes, tally.Outcome{
+		Kind: tally.Discarded, Records: discarded, Ranges: unacked, Copies: copies, HasUncounted: hasUncounted,
+	})
+	l.Confirm(Checkpoint{Cursor: to, Acked: acked.After(to), Outcomes: outcomes})
 	return l.SaveCursor()
 }
 
@@ -61,12 +65,13 @@ func (l *Log) includesUnreadSegment(positions tally.Ranges) bool {
 	return false
 }
 
-// classify counts the records that the sink does not need, and finds those of the sources in reread. Records that
-// cannot be read are left out.
-func (l *Log) classify(among Layout, reread []record.Source) (others uint64, copies tally.Ranges) {
+// classify counts the records that the sink does not need, and the filtered ones among them. It also finds the records of
+// the sources in reread. Records that cannot be read are left out.
+func (l *Log) classify(among Layout, reread []record.Source) (others, filtered uint64, copies tally.Ranges) {
+	needsAll := l.config.Sources.All() && l.config.Rules.Match == nil
 	for _, r := range among {
-		reader := l.reader(r.From)
-		for more := !l.config.Sources.All() || reader.shard != nil || len(reread) > 0; more; {
+		reader := l.ruleReader(r.From)
+		for more := !needsAll || reader.shard != nil || len(reread) > 0; more; {
 			records, err := reader.Next(nil, l.config.Router.Batch.Records, l.config.Router.Batch.Bytes, r.To)
 			more = err == nil && len(records) > 0
 			for i, span := range spansOf(records, reader.Position()) {
@@ -76,7 +81,8 @@ func (l *Log) classify(among Layout, reread []record.Source) (others uint64, cop
 			}
 		}
 		others += reader.Others()
+		filtered += reader.count
 		reader.Close() // read-only
 	}
-	return others, copies
+	return others, filtered, copies
 }

@@ -15,6 +15,6 @@
 //     were acknowledged. Log.Confirm keeps each such boundary until a new one has reached it.
 //   - The end of a full batch depends only on its start. Any other new batch has Batch.SaveEnd set.
 //   - The spans of a batch's records are adjacent, and end where the batch ends. Acknowledging every record therefore
-//     also acknowledges the damage and the records for other sinks between them.
+//     also acknowledges the damage, the filtered records and the records for other sinks between them.
 //   - A read error skips nothing. The same records are read again.
 package source

@@ -136,15 +136,24 @@ func (l List) Fitting(limit pace.Size) int {
 // spansOf returns the spans of records that were read one after the other, up to end.
 func spansOf(records []record.Record, end wab.Position) []wab.Range {
 	spans := make([]wab.Range, len(records))
-	var address string
-	var name segfile.Name
+	var at positions
 	for i := len(records) - 1; i >= 0; i-- {
-		if records[i].Segment != address {
-			address = records[i].Segment
-			name, _ = segfile.ParseName(path.Base(address)) // the log made it
-		}
-		spans[i] = wab.Range{From: wab.Position{Segment: name.Number, Index: records[i].Index}, To: end}
+		spans[i] = wab.Range{From: at.of(&records[i]), To: end}
 		end = spans[i].From
 	}
 	return spans
+}
+
+// positions finds where records are. It parses an address only when that changes.
+type positions struct {
+	address string
+	name    segfile.Name
+}
+
+func (p *positions) of(r *record.Record) wab.Position {
+	if r.Segment != p.address {
+		p.address = r.Segment
+		p.name, _ = segfile.ParseName(path.Base(r.Segment)) // the log made it
+	}
+	return wab.Position{Segment: p.name.Number, Index: r.Index}
 }

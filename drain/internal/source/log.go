@@ -51,7 +51,7 @@ func (l *Log) Open(t turn.Turn) (*Batcher, Checkpoint) {
 	l.oldBoundaries = boundaries
 	batcher := &Batcher{
 		number: l.number, turn: t, config: l.config, limit: l.config.Router.Batch,
-		reader: l.reader(at), boundaries: boundaries, acked: acked, end: at,
+		reader: l.ruleReader(at), boundaries: boundaries, acked: acked, end: at,
 	}
 	return batcher, Checkpoint{Cursor: at, Acked: tally.Union(acked), Boundaries: boundaries}
 }
@@ -60,7 +60,7 @@ func (l *Log) Open(t turn.Turn) (*Batcher, Checkpoint) {
 // must disregard what it reads before the cursor, because those segments can be recycled.
 func (l *Log) OpenAt(at wab.Position, t turn.Turn) *Batcher {
 	return &Batcher{
-		number: l.number, turn: t, config: l.config, limit: l.config.Router.Batch, reader: l.reader(at), end: at,
+		number: l.number, turn: t, config: l.config, limit: l.config.Router.Batch, reader: l.ruleReader(at), end: at,
 	}
 }
 

@@ -29,11 +29,17 @@ func (l *Log) Scan(r wab.Range, visit func(one List) bool) (end wab.Position, er
 func (l *Log) search(r wab.Range, most int, visit func(one List) bool) (end wab.Position, err error) {
 	reader := l.reader(r.From)
 	defer reader.Close() // read-only
-	for records, bytes := 0, 0; records < most && bytes < searchBytes; records++ {
+	var passed passedOver
+	for records, bytes := 0, 0; records < most && bytes < searchBytes && !passed.isEnough(); {
 		one, err := reader.Next(nil, 1, searchBytes, r.To)
 		if len(one) == 0 {
 			return reader.Position(), err
 		}
+		if !l.config.Rules.Wants(&one[0]) {
+			passed.add(&one[0])
+			continue
+		}
+		records++
 		spans := spansOf(one, wab.Position{})
 		spans[0].To = wab.Position{Segment: spans[0].From.Segment, Index: one[0].Index + 1}
 		if !visit(List{Shard: l.number, Records: one, Spans: spans}) {

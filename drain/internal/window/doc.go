@@ -1,8 +1,8 @@
 // Package window tracks the records of a shard between the cursor and the end of what has been read. It has no I/O and
 // no clock, and does not decide when anything is sent.
 //
-// A record is acknowledged once the shard is done with it: it was delivered, is in the dead-letter store, or has
-// expired. Records are acknowledged in any order, as with selective acknowledgements in TCP:
+// A record is acknowledged once the shard is done with it: it was delivered, is in the dead-letter store, has
+// expired, or is filtered. Records are acknowledged in any order, as with selective acknowledgements in TCP:
 //
 //	cursor                                    read
 //	  │ hole │ acknowledged │ hole │ ack. │ hole │   unread   │ an accepted probe │

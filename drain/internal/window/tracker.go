@@ -19,6 +19,10 @@ type Tracker struct {
 	read    wab.Position // the end of the last batch
 	acked   tally.Ranges // at or after the cursor; probes add ranges beyond read
 	batches []*Batch     // in the order of the log
+	// filtered has the positions of the filtered records that have been read. Those that are acknowledged have been
+	// counted, and are removed once there are more than pruneAt ranges.
+	filtered tally.Ranges
+	pruneAt  int
 
 	changed  bool            // since the last commit
 	outcomes []tally.Outcome // since then too
@@ -98,8 +102,39 @@ func (t *Tracker) Push(b *Batch, saveEnd bool) {
 	t.batches = append(t.batches, b)
 }
 
-// Skip acknowledges ranges that have no record to count.
+// Filter takes the positions of the filtered records of a batch, before any part of that batch is acknowledged.
+//
+// Each run of them that is acknowledged by itself leaves a hole. So once the holes take an eighth of their limit, a run
+// is acknowledged only with the span of the record before it. Either way, its outcome is in the checkpoint that
+// acknowledges it.
+func (t *Tracker) Filter(positions tally.Ranges) {
+	if len(positions) == 0 {
+		return
+	}
+	if len(t.filtered) > t.pruneAt {
+		t.filtered = t.filtered.Without(t.acked)
+		t.pruneAt = 2 * len(t.filtered)
+	}
+	positions = positions.Without(tally.Ranges{{To: t.cursor}})
+	t.filtered.Add(positions...)
+	if t.Holes()+len(positions) <= t.limits.Of(threshold.Holes)/8 {
+		t.Skip(positions...)
+	}
+}
+
+// countFiltered adds an outcome for the filtered records that are about to be acknowledged with some spans.
+func (t *Tracker) countFiltered(spans tally.Ranges) {
+	fresh := tally.Ranges(source.Layout(t.filtered).Within(spans)).Without(t.acked)
+	if n := fresh.Count(); n > 0 {
+		t.outcomes = append(t.outcomes, tally.Outcome{Kind: tally.Filtered, Records: n, Ranges: fresh})
+	}
+}
+
+// Skip acknowledges ranges that have no record to count, except filtered ones.
 func (t *Tracker) Skip(spans ...wab.Range) {
+	if len(t.filtered) > 0 {
+		t.countFiltered(tally.Union(spans))
+	}
 	t.acked.Add(spans...)
 	t.changed = true
 }
@@ -136,6 +171,10 @@ func (t *Tracker) Commit() (p Progress, changed bool) {
 	t.changed = false
 	t.cursor = source.Later(t.cursor, source.Earlier(t.acked.Skip(t.cursor), t.read))
 	t.acked = append(t.acked[:0], t.acked.After(t.cursor)...)
+	t.filtered = t.filtered.After(t.cursor)
+	if len(t.filtered) > 0 {
+		t.filtered[0].From = source.Later(t.filtered[0].From, t.cursor)
+	}
 
 	pending := len(t.batches)
 	for len(t.batches) > 0 && !t.cursor.Before(t.batches[0].end) {

@@ -90,6 +90,11 @@ func isPath(name string) bool { return len(name) > 1 && name[0] == '.' }
 // HasFields reports whether t is more than text.
 func (t Template) HasFields() bool { return len(t.refs) > 0 }
 
+// HasFallback reports whether a field of t has a fallback of its own.
+func (t Template) HasFallback() bool {
+	return slices.ContainsFunc(t.refs, func(r ref) bool { return r.hasFallback })
+}
+
 // Names reports whether t has a field with one of the names.
 func (t Template) Names(names ...string) bool {
 	return slices.ContainsFunc(t.refs, func(r ref) bool { return slices.Contains(names, r.name) })

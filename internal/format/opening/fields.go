@@ -1,6 +1,7 @@
 package opening
 
 import (
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -34,6 +35,43 @@ func (t *Table) ForFields() func(*record.Record) error {
 		keepHeadForFields(r)
 		return nil
 	}
+}
+
+// ForRules is like ForFields, but fails for a record whose fields cannot all be read. An OTLP request has only the fields
+// of its origin and its head.
+func (t *Table) ForRules() func(*record.Record) error {
+	openers := sync.Pool{New: func() any { return t.Opener() }}
+	return func(r *record.Record) error {
+		o := openers.Get().(*Opener)
+		defer openers.Put(o)
+		if _, err := o.restoreContent(r); err != nil {
+			return err
+		}
+		if err := checkSendable(r); err != nil {
+			return err
+		}
+		if err := t.openRequest(r); err != nil {
+			return err
+		}
+		return openBody(r, storedhttp.Unlimited)
+	}
+}
+
+// openBody gives a record that has its Request the fields of that request.
+func openBody(r *record.Record, reserve storedhttp.Reserve) error {
+	if r.Request == nil {
+		return nil
+	}
+	var body []byte
+	if path, _, _ := strings.Cut(r.Request.Target, "?"); !storedhttp.IsOTLP(path) {
+		var err error
+		if body, err = decodedBody(r, reserve); err != nil && !errors.Is(err, errNoBody) {
+			return err
+		}
+	}
+	r.Payload = body
+	keepHeadForFields(r)
+	return nil
 }
 
 // keepHeadForFields gives a request, whose payload is its decompressed body, an origin with its head and event id.

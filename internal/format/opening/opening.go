@@ -4,6 +4,7 @@
 // # Where to look
 //
 //   - fields.go: a webhook's headers and event id as fields.
+//   - ownids.go: an event's own id in the place of weir's.
 //   - items.go: an OTLP request as one record for each item.
 //   - memory.go: the memory for conversions.
 package opening
@@ -146,7 +147,16 @@ func (o *Opener) Restore(r *record.Record) error {
 
 // restore is Restore, but the id is only valid once o.ids is flushed.
 func (o *Opener) restore(r *record.Record) error {
-	moved, err := o.unwrap(r)
+	moved, err := o.restoreContent(r)
+	if moved {
+		o.ids.AddID(&r.ID, r.Segment, r.Index, r.Payload)
+	}
+	return err
+}
+
+// restoreContent is Restore without the id. moved is as in unwrap.
+func (o *Opener) restoreContent(r *record.Record) (moved bool, err error) {
+	moved, err = o.unwrap(r)
 	switch {
 	case err != nil:
 	case o.table.routes[r.Source].form == LineText:
@@ -156,10 +166,7 @@ func (o *Opener) restore(r *record.Record) error {
 	case r.Origin.Kind == record.KindFileLine:
 		r.Details = r.Payload
 	}
-	if moved {
-		o.ids.AddID(&r.ID, r.Segment, r.Index, r.Payload)
-	}
-	return err
+	return moved, err
 }
 
 // textOfLine returns the text in the file source's object.

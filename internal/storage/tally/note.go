@@ -10,11 +10,15 @@ import (
 
 // A stored tally is a sequence of uvarints: the version, the number of spans, the number of runs, and then the
 // values in the order of fields and of trailer. The number of coverages and their values follow, then the unused
-// values, and then those of departures.
-const version = 1
+// values, and then those of departures. A taggedVersion has all of these, and then pairs of a tag and a value.
+const (
+	plainVersion  = 1
+	taggedVersion = 2
+)
 
 // Versions 1.7.0 and 1.8.0 store the state of a copy between sinks: two sets of sources, and a number of parts with
-// their values. It is skipped, and written as zeros. Whatever follows the departures is skipped too.
+// their values. It is skipped, and written as zeros. Whatever follows the departures of a plainVersion
+// is skipped too.
 const (
 	unusedSetValues  = 8
 	unusedPartValues = 7
@@ -72,16 +76,24 @@ func (t *Tally) departures(visit func(*uint64)) {
 	}
 }
 
+// tagged returns the values that are stored with a tag, which is the index plus 1. A new value goes at the end.
+func (t *Tally) tagged() []*uint64 {
+	return []*uint64{
+		&t.Filtered, &t.Filtering, &t.Rules.ID, &t.Rules.From.Segment, &t.Rules.From.Index, &t.Rules.FilteredBefore,
+	}
+}
+
 // Note returns the stored form of t.
 func (t *Tally) Note() cursorfile.Note {
-	b := append(make([]byte, 0, 128), version, byte(len(t.Spans)), byte(len(t.Runs)))
+	b := append(make([]byte, 0, 128), plainVersion, byte(len(t.Spans)), byte(len(t.Runs)))
 	write := func(v *uint64) { b = binary.AppendUvarint(b, *v) }
 	t.fields(write)
 	if t.Inferred {
 		return cursorfile.Note{Data: b}
 	}
 	t.trailer(write)
-	hasDepartures := t.Withdrawn > 0 || t.Removing.Letters > 0
+	hasTags := slices.ContainsFunc(t.tagged(), func(v *uint64) bool { return *v != 0 })
+	hasDepartures := t.Withdrawn > 0 || t.Removing.Letters > 0 || hasTags
 	if len(t.Coverages) > 0 || hasDepartures {
 		b = append(b, byte(len(t.Coverages)))
 		t.coverages(write)
@@ -89,6 +101,13 @@ func (t *Tally) Note() cursorfile.Note {
 	if hasDepartures {
 		b = append(b, make([]byte, unusedSetValues+1)...)
 		t.departures(write)
+	}
+	for i, v := range t.tagged() {
+		if *v != 0 {
+			b[0] = taggedVersion
+			b = append(b, byte(i+1))
+			write(v)
+		}
 	}
 	return cursorfile.Note{Data: b}
 }
@@ -116,9 +135,10 @@ func Of(cursor cursorfile.State) (Tally, bool) {
 }
 
 func parse(b []byte) (t Tally, ok bool) {
-	if len(b) < 3 || b[0] != version {
+	if len(b) < 3 || b[0] != plainVersion && b[0] != taggedVersion {
 		return t, false
 	}
+	hasTags := b[0] == taggedVersion
 	t.Spans = make([]Span, b[1])
 	t.Runs = make([]uint64, b[2])
 	b = b[3:]
@@ -161,6 +181,14 @@ func parse(b []byte) (t Tally, ok bool) {
 	}
 	if len(b) > 0 {
 		t.departures(read)
+	}
+	for known := t.tagged(); hasTags && ok && len(b) > 0; {
+		var tag, value uint64
+		read(&tag)
+		read(&value)
+		if tag >= 1 && tag <= uint64(len(known)) {
+			*known[tag-1] = value
+		}
 	}
 	return t, ok
 }

@@ -51,6 +51,10 @@ const Accepted = kinds
 // in Tally.Withdrawn, because a further element of Counts would shift the stored fields.
 const Withdrawn = kinds + 1
 
+// Filtered is the kind of an Outcome whose records the sink's rules have left out. They count in Tally.Filtered. They get
+// no Span, because they lie among the other records, and would push the spans of real losses out of the tally.
+const Filtered = kinds + 2
+
 // Counts has a number for each kind.
 type Counts [kinds]uint64
 
@@ -109,6 +113,11 @@ type Tally struct {
 	// Withdrawn counts the copies that their source took back. Those that were letters also count as Moved, so the other
 	// figures still add up for an earlier release, which lacks this one.
 	Withdrawn uint64
+	// Filtered counts the records that the sink's rules have left out. Those that were letters also count as Moved.
+	Filtered uint64
+	// Filtering is the part of Filtered that is about to leave the dead-letter queue.
+	Filtering uint64
+	Rules     Rules
 	// Removing describes the letters that were last counted as delivered. It may stay after they have left the queue.
 	Removing Removal
 	// Inferred means that version 1.2.0 stored the tally. It did not count deliveries, so Delivered is an upper bound.
@@ -117,7 +126,8 @@ type Tally struct {
 	Gaps uint64
 
 	At segfile.Position // the cursor
-	// From is where the tally's knowledge begins. Any later record that is finished and in no span was passed.
+	// From is where the tally's knowledge begins. Any later record that is finished and in no span was passed or
+	// filtered.
 	From segfile.Position
 	// Coverages extends that knowledge to earlier records, for the sources that the sink has kept. The oldest is first.
 	Coverages []Coverage
@@ -131,6 +141,15 @@ type Tally struct {
 
 	// Store is used in the first shard only.
 	Store Store
+}
+
+// Rules says by which rules the finished records were judged. It is the zero value for a sink that has never had rules.
+type Rules struct {
+	ID uint64 // of the present rules, or 0 if there are none
+	// From is how far the sink had come when its rules last changed. Earlier records may have met other rules.
+	From segfile.Position
+	// FilteredBefore is what Tally.Filtered was then.
+	FilteredBefore uint64
 }
 
 // Removal is a set of letters that leave the dead-letter queue in one write. It names two of them, so that a start can
@@ -172,6 +191,10 @@ func (t *Tally) Queued() int64 {
 
 // Add counts an outcome.
 func (t *Tally) Add(o Outcome, now int64) {
+	if o.Kind == Filtered {
+		t.Filtered += o.Records
+		return
+	}
 	if o.Kind == Accepted {
 		t.Delivered += o.Records
 		o.Kind = Passed

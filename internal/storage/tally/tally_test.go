@@ -25,6 +25,9 @@ func TestAFullTallyForgetsDetailsButNoLoss(t *testing.T) {
 	}
 	widest := Coverage{Sources: [4]uint64{1 << 63, 1 << 63, 1 << 63, 1 << 63}, From: lost(0)}
 	full.Coverages = slices.Repeat([]Coverage{widest}, maxCoverages)
+	for _, v := range full.tagged() {
+		*v = math.MaxUint64
+	}
 	file := cursorfile.New(vfstest.NewDisk(), "cursor", 1, 0)
 	if err := file.Save(cursorfile.State{Note: full.Note()}); err != nil {
 		t.Fatal(err)
@@ -134,5 +137,18 @@ func TestWhatEarlierVersionsKnewAboutCopiesBetweenSinksIsSkipped(t *testing.T) {
 	got, ok := Of(cursorfile.State{Note: cursorfile.Note{Data: note}})
 	if !ok || got.Delivered != 100 || got.Withdrawn != withdrawn || !slices.Equal(got.Spans, stored.Spans[1:]) {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestOnlyATallyWithRulesHasTagsAndAnUnknownTagIsIgnored(t *testing.T) {
+	var stored Tally
+	if got := stored.Note().Data[0]; got != plainVersion {
+		t.Errorf("a tally without rules has version %d", got)
+	}
+	stored.Add(Outcome{Kind: Filtered, Records: 7, Ranges: Ranges{Run(at(1), 7)}}, 1)
+	note := stored.Note()
+	note.Data = append(note.Data, 99, 5)
+	if got, ok := Of(cursorfile.State{Note: note}); !ok || got.Filtered != 7 || len(got.Spans) > 0 {
+		t.Errorf("got %+v, %t", got, ok)
 	}
 }

@@ -76,6 +76,9 @@ func (h *history) count(d *destination) (n counts) {
 			continue
 		}
 		n.acked++
+		if c.mayBeFiltered {
+			continue
+		}
 		if c.stage == absent {
 			n.lacking++
 		}

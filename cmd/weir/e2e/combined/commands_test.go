@@ -108,6 +108,7 @@ func (h *history) makeLetters(d *destination, variant int) *admin.SinkState {
 func (h *history) requeueAll(sink string) {
 	for _, d := range h.model.sinks() {
 		d.calm = d.calm && d.name != sink
+		d.hasRequeued = d.hasRequeued || d.name == sink
 	}
 	h.try("deadletter requeue --all --sink-name " + sink)
 }

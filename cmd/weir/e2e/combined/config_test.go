@@ -117,6 +117,7 @@ func sinkSettings(d *destination, endpointURL string, run int) settings {
 		"http.timeout": `"4m"`,
 	}
 	maps.Copy(s, d.settings)
+	d.selection().addTo(s)
 	if s["http.format"] == "" {
 		s["http.format"] = `"template"`
 		s["http.record"] = `"{{.ID}} {{.Payload}}"`
@@ -133,18 +134,25 @@ const singleSink = "default"
 
 func (h *history) configText(run int) string {
 	daemon := daemonSettings(h.settings, h.dir, h.disk.dataDir())
+	for _, d := range h.model.sinks() {
+		d.selectionOfRun[run] = d.selection()
+	}
 	return configText(daemon, h.model.sinks(), h.endpoint.URL, run, nil)
 }
 
 func configText(daemon settings, sinks []*destination, endpointURL string, run int, omitted keySet) string {
 	text := daemon.without(omitted, "").toml()
+	hasRules := slices.ContainsFunc(sinks, func(d *destination) bool { return d.settings["rules"] != "" })
 	for _, d := range sinks {
 		table := sinkSettings(d, endpointURL, run).without(omitted, "sink.")
-		if len(sinks) == 1 && d.name == singleSink && d.sources == nil {
+		if len(sinks) == 1 && d.name == singleSink && d.sources == nil && !hasRules {
 			delete(table, "name")
 			return text + "\n[sink]\n" + table.toml()
 		}
 		text += "\n[[sink]]\n" + table.toml()
+	}
+	if hasRules {
+		text += restSink
 	}
 	return text
 }

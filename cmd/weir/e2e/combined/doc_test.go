@@ -13,6 +13,7 @@
 //	endpoint    the HTTP server of the sinks, with its faults
 //	bucket      the hand-off's bucket, and its rules
 //	model       what each destination is owed, and the rules for a record that arrives
+//	content     the sinks' rules and own ids, and what they change in the model
 //	oracle      the rules for the status, for progress, and for the end of a history
 //	balance     the rules for a sink's balance, and the baseline from which they resume
 //	rules       how often each rule that a step can suspend was on

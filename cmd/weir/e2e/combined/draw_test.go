@@ -99,7 +99,22 @@ func draw(seed uint64) plan {
 	p.drawEnd(random)
 	p.enableSteps()
 	p.drawOptions(random, "", handoffOptions)
+	p.drawContent(random)
 	return p
+}
+
+// drawContent may give the sinks rules and ids of their own. A plan that changes rules always has them.
+func (p *plan) drawContent(random *rand.Rand) {
+	hasRules := p.has("change-rules") || random.IntN(4) == 0
+	for slot := range destinations {
+		prefix := fmt.Sprintf("sink%d.", slot)
+		if hasRules {
+			p.settings[prefix+"rules"] = fmt.Sprint(random.IntN(len(selections)))
+		}
+		if random.IntN(6) == 0 && p.settings[prefix+"http.format"] != `"ndjson"` {
+			p.settings[prefix+"id_from"] = `"{.n}"`
+		}
+	}
 }
 
 // drawLoss ends a plan with several sinks in a loss at one sink, and any other step, while a second sink has a backlog.

@@ -111,6 +111,7 @@ func (e *endpoint) decide(d *destination, header http.Header, body []byte) (stat
 	run, _ := strconv.Atoi(header.Get(runHeader))
 	if run == replayRun {
 		for _, r := range e.parse(d, header, body) {
+			e.model.checkSelected(d, r, run)
 			e.model.checkReplayed(d, r)
 		}
 		return http.StatusOK, nil
@@ -119,6 +120,9 @@ func (e *endpoint) decide(d *destination, header http.Header, body []byte) (stat
 		return noResponse, nil
 	}
 	records := e.parse(d, header, body)
+	for _, r := range records {
+		e.model.checkSelected(d, r, run)
+	}
 	d.requests++
 	status, stores := d.respond(records)
 	if status != http.StatusOK {
@@ -147,7 +151,7 @@ func (e *endpoint) parse(d *destination, header http.Header, body []byte) (recor
 		case "":
 			id, line, _ = bytes.Cut(line, []byte(" "))
 		}
-		if r := e.model.identify(line, string(id)); r != nil {
+		if r := e.model.identify(line, e.model.checkOwnID(d, line, string(id))); r != nil {
 			records = append(records, r)
 		}
 	}

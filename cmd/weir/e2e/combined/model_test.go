@@ -57,6 +57,8 @@ type claim struct {
 	routed    bool
 	mayBeLost bool // an operator or a limit may have given it up
 	unordered bool // its order is not promised
+	// Since it was stored, some rules of the sink have left it out, or have selected it.
+	mayBeFiltered, wasWanted bool
 }
 
 type orderGroup struct {
@@ -72,6 +74,9 @@ type destination struct {
 	sources  []string // nil selects all
 	used     bool     // it has had a sink
 	selected []string // every source that it has ever selected
+
+	selectionOfRun map[int]selection
+	hasRequeued    bool
 
 	behavior
 	paused bool
@@ -140,7 +145,7 @@ func newModel(drawn settings) *model {
 		m.destinations[slot] = &destination{
 			slot: slot, settings: drawn.under(fmt.Sprintf("sink%d.", slot)),
 			newest: map[orderGroup]int{}, causes: map[string]bool{}, calm: true,
-			rewound: map[orderGroup]*record{},
+			rewound: map[orderGroup]*record{}, selectionOfRun: map[int]selection{},
 		}
 	}
 	return m
@@ -158,6 +163,7 @@ func (m *model) add(source, key, text string, shard int) *record {
 	m.records = append(m.records, r)
 	for _, d := range m.destinations {
 		d.claims = append(d.claims, claim{routed: d.selects(source)})
+		d.meetRules(r)
 	}
 	return r
 }
@@ -165,7 +171,7 @@ func (m *model) add(source, key, text string, shard int) *record {
 // missing returns the acked records that a destination must still get.
 func (m *model) missing(d *destination) (records []*record) {
 	for i, c := range d.claims {
-		if c.routed && c.stage == absent && !c.mayBeLost && m.records[i].acked {
+		if c.routed && c.stage == absent && !c.mayBeLost && !c.mayBeFiltered && m.records[i].acked {
 			records = append(records, m.records[i])
 		}
 	}
@@ -259,7 +265,7 @@ func (m *model) accept(d *destination, r *record, mayBeAbandoned bool) {
 func (m *model) checkReplayed(d *destination, r *record) {
 	c := d.claims[r.number]
 	isOwn := r.number >= d.knownFrom || c.routed
-	if m.applies(replaySkipsWaiting, d, isOwn) && c.stage == absent && !c.mayBeLost {
+	if m.applies(replaySkipsWaiting, d, isOwn) && c.stage == absent && !c.mayBeLost && !c.mayBeFiltered {
 		m.violate("replay", "destination %d got %v from a replay, although it was never delivered", d.slot, r)
 	}
 }

@@ -50,6 +50,7 @@ var states = []state{
 	{"failing endpoint", func(v view) bool { return v.d.fault != healthy && v.d.troubled }},
 	{"pause", func(v view) bool { return v.sink.Paused }},
 	{"backlog limit", func(v view) bool { return v.sink.MaxBacklogBytes > 0 }},
+	{"rules", func(v view) bool { return v.sink.Balance.Filtered > 0 }},
 	{"several sinks", func(v view) bool { return len(v.status.Sinks) > 1 }},
 	{"several shards", func(v view) bool { return v.shardsInUse() > 1 }},
 	{"compression", func(v view) bool { return v.h.settings["wab.compression"] == `"zstd"` }},
@@ -62,7 +63,7 @@ var states = []state{
 
 var events = []string{
 	"kill", "restart", "reload", "refusal", "full disk", "disk fault", "discard", "expiry", "requeue", "drop", "erase",
-	"replay", "added sink", "removed sink", "renamed sink", "changed route", "key rotation", "backup",
+	"replay", "added sink", "removed sink", "renamed sink", "changed route", "changed rule", "key rotation", "backup",
 	"restore", "merge", "rescue",
 }
 
@@ -134,7 +135,7 @@ func (h *history) notePairs() {
 func (h *history) notePairsAt(d *destination) {
 	isMissing := func(r *record) bool {
 		c := d.claims[r.number]
-		return c.routed && c.stage == absent && !c.mayBeLost
+		return c.routed && c.stage == absent && !c.mayBeLost && !c.mayBeFiltered
 	}
 	active := slices.Clone(h.activity.states[d.slot])
 	for event, touched := range h.activity.touched {

@@ -136,6 +136,7 @@ func (h *history) allowMergeCosts() {
 		h.suspendBalance(d)
 		d.allowRepeats()
 		d.allowDisorder()
+		d.hasRequeued = true
 		d.troubled = true
 		d.backlogBound = 2 * h.storedBound
 	}

@@ -56,6 +56,7 @@ func stepKinds() []stepKind {
 		{name: "remove-sink", weight: 3, do: (*history).removeSink, commands: oneOf("drain discard")},
 		{name: "rename-sink", weight: 3, do: (*history).renameSink, commands: oneOf("drain discard")},
 		{name: "reroute", weight: 2, do: (*history).reroute},
+		{name: "change-rules", weight: 4, do: (*history).changeRules, onFullDisk: true, commands: oneOf("reload")},
 		{name: "rotate-key", weight: 3, do: (*history).rotateKey, commands: oneOf("key list", "reload")},
 		{name: "backup", weight: 2, do: (*history).backUp},
 		{name: "restore", weight: 2, do: (*history).restore},

@@ -55,8 +55,8 @@ func describeDoubt(s sinkplan.Sink) string {
 		return because + "versions before 1.9.0 do not store what a sink selects. To rename a sink, first start this " +
 			"version once with the old names"
 	case sinkplan.OtherSelection:
-		return because + "it selects other sources or paths than the sink that had its destination. To rename a sink, " +
-			"change those at another restart"
+		return because + "it selects other sources or paths, or has other rules, than the sink that had its " +
+			"destination. To rename a sink, change those at another restart"
 	case sinkplan.Ambiguous:
 		return because + "several of the changed sinks have its destination. Rename one sink at a time"
 	case sinkplan.QueueInUse:
@@ -76,6 +76,9 @@ func describeEffect(s sinkplan.Sink, e *sinkplan.Effect) (lines []string) {
 	}
 	sayIfAny(e.Gains, "sink %s will also get %s from the log")
 	sayIfAny(e.Loses, "sink %s gives up %s, whose source or path it no longer selects")
+	if e.Filters > 0 {
+		lines = append(lines, fmt.Sprintf("the rules of sink %s leave out %s", s.Name, units.Count(e.Filters, "waiting record")))
+	}
 	if s.HasIdentityOf != "" {
 		sayIfAny(e.Stay, "%[2]s will keep waiting under the name %[1]s")
 	} else {

@@ -213,6 +213,7 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 		o.Sink = to.sink.Name
 	}
 	o.Routing = to.routing()
+	o.Rules = to.sink
 	o.Included = f.unrouted
 	o.OnlyDelivered = !f.undelivered && !f.stdout && f.to == ""
 	if o.OnlyDelivered {
@@ -264,6 +265,14 @@ func (f *replayFlags) run(cmd *cobra.Command, s streams, cfg *config.Config, to 
 	}
 	if o.Resume == nil {
 		result.Problems = append(result.Problems, f.eventsLeftOut(plan)...)
+	}
+	if plan.HasFiltered() {
+		text := fmt.Sprintf("the rules of sink %s have left out some records; weir where says why", to.sink.Name)
+		if o.Only != nil { // the user has asked for each of them
+			result.Problems = append(result.Problems, text)
+		} else {
+			fmt.Fprintln(s.err, text)
+		}
 	}
 	if problem := f.describeOmitted(plan, daemonRuns); problem != "" {
 		result.Problems = append(result.Problems, problem)

@@ -104,7 +104,7 @@ func (f *replayFlags) printResult(s streams, plan *replay.Plan, r replay.Result,
 	problems := slices.Concat(plan.Missing, r.Problems)
 	if len(problems) == 0 && len(r.Remainder) == 0 {
 		rangeIsEmpty := r.Records == 0 && len(plan.Unrouted)+len(plan.Gained) == 0 &&
-			plan.Undelivered == replay.Undelivered{}
+			plan.Undelivered == replay.Undelivered{} && !plan.HasFiltered()
 		switch {
 		case !rangeIsEmpty:
 		case o.Resume != nil:

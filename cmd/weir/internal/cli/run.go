@@ -24,7 +24,7 @@ import (
 var configuration = command.Config{
 	Program: "weir run", FileName: "weir.toml", New: func() setting.Config { return new(config.Config) },
 	File: configFile, Preflight: checkStart, Preview: preview, Starter: starter, WebhookStarter: webhookStarter,
-	OutboxStarter: outboxStarter,
+	OutboxStarter: outboxStarter, Question: sampleRecordFlags,
 	FileHelp: "default from WEIR_CONFIG; commands other than run " +
 		"fall back to " + socketpath.PackagedConfig + " if ./weir-data does not exist",
 }

@@ -108,6 +108,7 @@ func findRecords(ctx context.Context, s streams, cfg *config.Config, q locate.Qu
 	bar := progress(s.err, 1)
 	found, err := locate.Find(ctx, q, locate.Options{
 		Data: dir, Path: cfg.WAB.Dir, Codec: codec, Limit: limit, OrderKeys: cfg.OrderKeys(),
+		Sinks: cfg.AllSinks(), Hostname: cfg.Hostname,
 		Progress: func(done, total int64) {
 			bar.ChangeMax64(total)
 			_ = bar.Set64(done) // cosmetic
@@ -214,5 +215,8 @@ func printWhere(out io.Writer, r *locate.Record) {
 	for _, f := range r.Sinks {
 		head := fmt.Sprintf("  sink %s: ", f.Sink)
 		fmt.Fprint(out, wrap(strings.ReplaceAll(f.State, "_", " ")+": "+sinks.CleanReason(f.Reason), head))
+		if f.SentAs != "" {
+			fmt.Fprintf(out, "    its id there is %s\n", f.SentAs)
+		}
 	}
 }

@@ -299,7 +299,7 @@ func (j *judge) goodDelivery() string {
 	for _, s := range j.sinks() {
 		b := s.state.Balance
 		underWay = underWay || b.Waiting > 0
-		complete = complete && b.Delivered+b.Withdrawn == b.Stored && !s.Losses.Uncounted
+		complete = complete && b.Delivered+b.Withdrawn+b.Filtered == b.Stored && !s.Losses.Uncounted
 	}
 	hidesUnreadText := files.UnreadablePaths > 0 && files.Remainder() == ""
 	rowsWait, areRowsUnknown := j.tableRows()

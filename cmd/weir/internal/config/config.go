@@ -7,6 +7,7 @@
 //   - defaultsink.go: how a sink gets its type.
 //   - pairs.go: which source may go to which sink.
 //   - routes.go: which sinks get a record.
+//   - rules.go, ownids.go: the settings only, except and id_from.
 package config
 
 import (
@@ -394,6 +395,7 @@ func (c *Config) Check(l *setting.Loader) {
 	c.sinkTimeoutGiven = l.Origin("drain.sink_timeout") != ""
 	c.checkSinks(l)
 	c.checkRoutes(l, sources)
+	c.checkRules(l)
 	c.checkDefaultSink(l)
 	c.noteSharing()
 	c.lendSecrets()

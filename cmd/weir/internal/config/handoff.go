@@ -153,7 +153,7 @@ func (c *Config) checkHandoff(l *setting.Loader) {
 	}
 	for i, s := range c.AllSinks() {
 		isLocal := slices.Contains([]string{"file", "discard"}, s.Type) && !s.Unchosen() // That has its own error.
-		loaders[i].If(isLocal, "sink.type", "is %q, which cannot be used with [handoff], because the records of other "+
+		loaders[i].If(isLocal && !c.isCatchAll(s), "sink.type", "is %q, which cannot be used with [handoff], because the records of other "+
 			"weirs would end on this machine: choose a sink that delivers elsewhere, or remove handoff.url", s.Type)
 	}
 }

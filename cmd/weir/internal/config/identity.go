@@ -26,10 +26,11 @@ func (s *Sink) Destination() string {
 func (s *Sink) Traits(instance uint64) sinkplan.Traits {
 	sources := slices.Compact(slices.Sorted(slices.Values(s.Source)))
 	paths := slices.Compact(slices.Sorted(slices.Values(s.prefixes())))
-	return sinkplan.Traits{
-		Target: s.TargetDigest(instance), Selection: digest("%d %q %q", instance, sources, paths),
-		MaySkip: s.WhenFull == SkipOldest,
+	selection := digest("%d %q %q", instance, sources, paths)
+	if rules := s.Rules(nil).ID(); rules != 0 {
+		selection = digest("%s %d", selection, rules)
 	}
+	return sinkplan.Traits{Target: s.TargetDigest(instance), Selection: selection, MaySkip: s.WhenFull == SkipOldest}
 }
 
 // TargetDigest identifies the destination of s, so that weir can recognize the sink under another name. Unlike

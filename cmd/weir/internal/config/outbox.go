@@ -77,6 +77,15 @@ func (c *Config) OutboxSink(s *Sink) outboxsource.Sink {
 			Name: name, Setting: s.drainKey("order_key"), Harm: "events would arrive out of order",
 		})
 	}
+	for _, rules := range s.ruleSettings() {
+		for _, r := range validRules(rules.texts) {
+			for _, name := range r.Fields.RequiredHeaders() {
+				described.Required = append(described.Required, outboxsource.Required{
+					Name: name, Setting: rules.key, Harm: "the rule would match no row",
+				})
+			}
+		}
+	}
 	if len(key.Fields()) == 1 && len(required) == 1 {
 		described.OrderColumn = key.Headers()[0]
 	}

@@ -37,8 +37,10 @@ func (s *Source) storesHeader(header string) bool {
 	return len(o.Headers) == 0 || verifies && secrets.scheme.Uses(header)
 }
 
-// fieldsOf returns the fields in the settings and the order key of s.
-func (c *Config) fieldsOf(s *Sink) field.Template { return s.fields(c.DrainOf(s).OrderKey) }
+// fieldsOf returns the fields in the settings, the rules and the order key of s.
+func (c *Config) fieldsOf(s *Sink) field.Template {
+	return s.fields(append(s.ruleFields(), c.DrainOf(s).OrderKey)...)
+}
 
 // takesBodies reports whether a sink that cannot forward whole requests gets their bodies instead. That is evidently
 // meant if it names their fields, or if they are webhooks and it stores them. A plain HTTP sink more probably lacks its

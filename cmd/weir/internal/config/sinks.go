@@ -168,6 +168,9 @@ type Sink struct {
 	Label  string
 	Source []string // sources routed to this sink; empty means all
 	Paths  []string // of the requests routed to this sink; empty means all
+	// Only and Except are the sink's rules, as they are written; see Rules.
+	Only, Except []string
+	IDFrom       string
 	// MaxBacklogBytes is 0 if it is not set; see BacklogLimit.
 	MaxBacklogBytes int64
 	WhenFull        string
@@ -222,10 +225,16 @@ func (s *Sink) Options() Options { return s.byType[s.Type].Options }
 // Open opens the sink.
 func (s *Sink) Open() (sinks.Sink, error) {
 	sink, err := s.byType[s.Type].open()
-	if err != nil || !s.sharing.isShared {
-		return sink, err
+	if err != nil {
+		return nil, err
 	}
-	return withholder{Sink: sink, listed: s.sharing.listed}, nil
+	if s.sharing.isShared {
+		sink = withholder{Sink: sink, listed: s.sharing.listed}
+	}
+	if ids := s.OwnIDs(); ids != nil {
+		sink = ids.Wrap(sink)
+	}
+	return sink, nil
 }
 
 // OpenForReplay is like Open, but the file sink gets no journal. That belongs to the daemon, and would skip the
@@ -312,6 +321,13 @@ func (s *Sink) Declare(set *setting.Set) {
 		"name of a [[source]]. Empty: all.")
 	section.Texts("paths", &s.Paths, nil, "The requests that the sink receives: those at or under these paths, like "+
 		"[\"/v1/logs\"]. A request that no sink selects is refused. Empty: all.")
+	section.Texts("only", &s.Only, nil, "The sink receives only the records that match one of these rules, like "+
+		"[\"{.type}=order.*\"]. Each source needs one sink without this setting. Empty: all.").Reloads()
+	section.Texts("except", &s.Except, nil, "The sink receives no record that matches one of these rules, like "+
+		"[\"{header.type}=health.*\"].").Reloads()
+	section.Text("id_from", &s.IDFrom, "", "Field with the event's own id, like {.event_id}. The sink sends a hash of it "+
+		"instead of weir's id, so that the destination deduplicates an event that was stored twice. Empty: weir's id.").
+		Reloads()
 	section.Size("max_backlog_bytes", &s.MaxBacklogBytes, 0, "Maximum size of this sink's backlog in the WAL. 0: "+
 		"wab.max_bytes, or half of that with skip_oldest.").Reloads()
 	section.Choice("when_full", &s.WhenFull, "What happens at max_backlog_bytes. refuse: weir applies backpressure "+

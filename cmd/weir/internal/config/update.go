@@ -58,7 +58,7 @@ func (c *Config) keysThatNeedDetails(changed []string) (keys []string) {
 	case len(c.Sinks) > 0:
 		keys = []string{"sink"} // as for any other key of a [[sink]] that needs a restart
 	default:
-		prefixes = append(prefixes, "sink."+c.AllSinks()[0].Type+".")
+		prefixes = append(prefixes, "sink."+c.AllSinks()[0].Type+".", "sink.except", "sink.id_from")
 		if orderKeyMisses {
 			prefixes = append(prefixes, "sink.drain.")
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/engine"
+	"github.com/weir-agent/weir/internal/format/rule"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -17,6 +18,7 @@ type delivery struct {
 	overLimit chan struct{} // capacity 1; signaled when the backlog is over its limit
 
 	queueFailure atomic.Pointer[queueFailure] // the last one, or nil
+	rules        atomic.Pointer[rule.Set]     // those of the drain
 
 	mu           sync.Mutex
 	skippedAt    time.Time // when records were last skipped at the limit; guarded by mu

@@ -39,6 +39,20 @@ func (rp *reporter) hints(s *config.Sink, v *delivery) (all []string) {
 	return all
 }
 
+// ruleHints names the rules that are probably misspelled. A pattern may be a secret, such as an API key, so only the
+// owner sees it.
+func (v *delivery) ruleHints(owner bool) (all []string) {
+	for _, r := range v.rules.Load().Unmatched() {
+		text := r.Left + "=***"
+		if owner {
+			text = r.Text
+		}
+		all = append(all, fmt.Sprintf("No recent record matches the rule %s. If it is misspelled, correct it and run "+
+			"weir reload. To try a record, run: weir config check --record TEXT", text))
+	}
+	return all
+}
+
 // replayHints keeps an operator from blaming the endpoint for the load of a replay.
 func replayHints(running []admin.Replay, sink string) []string {
 	if !slices.ContainsFunc(running, func(r admin.Replay) bool { return r.Sink == sink }) {

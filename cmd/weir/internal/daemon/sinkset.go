@@ -127,6 +127,9 @@ func (set *sinkSet) drainOptions(cfg config.Config, s *config.Sink, v *delivery)
 	o.NearLimit = func() string { return set.nearLimit(v) }
 	o.FirstStored = set.storage.records.FirstStored()
 	o.OpenRecord = set.storage.records.ForFields()
+	rules := s.Rules(set.storage.records.ForRules())
+	v.rules.Store(rules)
+	o.Host.Rules = config.ForDrain(rules)
 	o.Started, o.RetryAfterMax, o.StopTimeout = set.started, s.MaxRetryAfter(), cfg.ShutdownTimeout/2
 	return o
 }
@@ -138,7 +141,9 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 		return slices.ContainsFunc(changed, func(key string) bool { return strings.HasPrefix(key, prefix) })
 	}
 	all = all || begins("drain.") || begins("shutdown_timeout")
-	isReplaced := func(i int, s *config.Sink) bool { return begins(cfg.SinkKeyPrefix(i) + s.Type + ".") }
+	isReplaced := func(i int, s *config.Sink) bool {
+		return begins(cfg.SinkKeyPrefix(i)+s.Type+".") || begins(cfg.SinkKeyPrefix(i)+"id_from")
+	}
 	for i, s := range cfg.AllSinks() {
 		if isReplaced(i, s) {
 			continue
@@ -164,7 +169,9 @@ func (set *sinkSet) restartDeliveries(cfg config.Config, changed []string, all b
 	}
 	for i, s := range cfg.AllSinks() {
 		v := set.deliveries[i]
-		if fresh[i] == nil && !all && !begins(cfg.SinkKeyPrefix(i)+"drain.") {
+		own := cfg.SinkKeyPrefix(i)
+		needsNewDrain := all || begins(own+"drain.") || begins(own+"only") || begins(own+"except")
+		if fresh[i] == nil && !needsNewDrain {
 			v.RetryNow() // the repair may be outside the configuration, such as in a password file
 			continue
 		}

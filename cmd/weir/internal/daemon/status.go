@@ -119,6 +119,7 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		}
 		state.Refusing = s.WhenFull == config.Refuse && s.MaxBacklogBytes > 0 && state.BacklogBytes >= s.MaxBacklogBytes
 		state.Hints = slices.Concat(rp.hints(s, rp.sinks.deliveries[i]), state.Hints, replayHints(st.Replays, s.Name))
+		state.Hints = append(state.Hints, rp.sinks.deliveries[i].ruleHints(owner)...)
 		state.Hints = append(state.Hints, rp.sinks.pathHints(s.Name, state.Shards[0].Drain.LastError)...)
 		if reason := rp.sinks.holdOf(rp.sinks.deliveries[i]); reason != "" {
 			showHold(&state, reason)

@@ -31,12 +31,20 @@ func PredictSinkChange(data vfs.FS, plan *Plan, codec *segment.Codec) (*SinkChan
 	for _, s := range cfg.AllSinks() {
 		c := sinkplan.Configured{Name: s.Name, Traits: s.Traits(instance), IsOnly: cfg.CursorName(s) == config.LogCursor}
 		c.Selects, c.Keeps = cfg.SourcesFor(s, plan.Numbers)
+		c.Wants = config.ForDrain(s.Rules(plan.Numbers.Opening(instance).OnHost(cfg.Hostname).ForRules())).Match
 		configured = append(configured, c)
 	}
 	c := &SinkChange{Plan: sinkplan.Make(stored, configured, plan.Routes), Letters: map[string]account.DeadLetters{}}
 	var unread error
 	c.InLog, unread = c.Effects(data, codec)
 	err = errors.Join(err, unread)
+	for _, s := range c.Sinks {
+		if s.Wants != nil && s.Was != "" && s.Selection != stored.Roster.Find(s.Was).Selection {
+			n, unread := countFiltered(cfg.WAB.Dir, s, codec)
+			c.InLog[s.Name].Filters += n
+			err = errors.Join(err, unread)
+		}
+	}
 	for _, r := range c.Removed {
 		c.Letters[r.Name], unread = countOriginals(cfg.WAB.Dir, r.Name, codec, plan.Routes.Copies)
 		err = errors.Join(err, unread)
@@ -65,4 +73,24 @@ func countOriginals(dataPath, sink string, codec *segment.Codec, copies tally.So
 		}
 	}
 	return sum, err
+}
+
+// countFiltered counts the letters that wait for a sink, and that its rules leave out.
+func countFiltered(dataPath string, s sinkplan.Sink, codec *segment.Codec) (n uint64, err error) {
+	queue, err := OpenQueue(dataPath, s.Was, codec)
+	if errors.Is(err, fs.ErrNotExist) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	defer queue.Close()
+	for letter, unread := range queue.All() {
+		isExempt := letter.Kind() == deadletter.Dead || letter.Kind() == deadletter.Requeued
+		if unread != nil {
+			err = unread
+		} else if !isExempt && !s.Wants(&letter.Record) {
+			n++
+		}
+	}
+	return n, err
 }

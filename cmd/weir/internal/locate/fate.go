@@ -22,6 +22,7 @@ const (
 	Dead      = "dead"
 	GivenUp   = "given_up"
 	NotRouted = "not_routed"
+	Filtered  = "filtered"
 	Unknown   = "unknown"
 )
 
@@ -30,6 +31,8 @@ type Fate struct {
 	Sink   string `json:"sink"`
 	State  string `json:"state"`
 	Reason string `json:"reason"`
+	// SentAs is the id that the sink gives the record instead of weir's, with id_from.
+	SentAs string `json:"sent_as,omitempty"`
 }
 
 func fateOfLetter(l *deadletter.Letter) Fate {
@@ -49,7 +52,7 @@ func (s *search) fates(r *Record) (all []Fate) {
 	bySink := map[string]Fate{}
 	for name, shards := range s.cursors {
 		sink := cmp.Or(name, config.DefaultName)
-		f := s.fateAt(r, shards[r.shard])
+		f := s.withRules(s.fateAt(r, shards[r.shard]), r, sink, shards[r.shard])
 		if f.State == Delivered && s.unreadLetters[sink] {
 			f = Fate{State: Unknown, Reason: "it was delivered, unless it is in a missing or unreadable dead-letter file"}
 		}
@@ -59,6 +62,7 @@ func (s *search) fates(r *Record) (all []Fate) {
 	for _, sink := range slices.Sorted(maps.Keys(bySink)) {
 		f := bySink[sink]
 		f.Sink = sink
+		f.SentAs = r.verdicts[sink].ownID
 		all = append(all, f)
 	}
 	return all

@@ -32,6 +32,9 @@ import (
 type Options struct {
 	// OrderKeys has drain.order_key for each sink that sets it.
 	OrderKeys map[string]field.Template
+	// Sinks and Hostname are those of the configuration, whose rules and id_from apply.
+	Sinks    []*config.Sink
+	Hostname string
 
 	Data  vfs.FS
 	Path  string // of Data
@@ -58,9 +61,10 @@ type Record struct {
 	Sinks []Fate `json:"sinks"`
 
 	place
-	source  record.Source // if there is an ID
-	letters map[string]Fate
-	keys    map[string]string // by sink
+	source   record.Source // if there is an ID
+	letters  map[string]Fate
+	keys     map[string]string  // by sink
+	verdicts map[string]verdict // likewise
 }
 
 // Place returns where r was stored in this log, and the number of its route.
@@ -92,6 +96,7 @@ type search struct {
 	query     Query
 	opener    *opening.Opener
 	forFields func(*record.Record) error
+	content   map[string]sinkContent // by sink
 	found     map[place]*Record
 	cursors   map[string]map[int]cursorfile.State
 	// unreadLetters has the sinks with letters that are missing or cannot be read.
@@ -117,6 +122,7 @@ func Find(ctx context.Context, q Query, o Options) (Result, error) {
 		Options: o, query: q, opener: numbers.Opening(instance).Opener(), forFields: numbers.Opening(instance).ForFields(),
 		found: map[place]*Record{}, unreadLetters: map[string]bool{}, lettersRead: map[string]int64{},
 	}
+	s.content = contentOf(o.Sinks, numbers.Opening(instance).OnHost(o.Hostname))
 	if err := s.searchLog(ctx); err != nil {
 		return Result{}, err
 	}
@@ -144,7 +150,7 @@ func (s *search) match(stored *record.Record) *Record {
 	first := *stored
 	_, _ = s.opener.Identify(&first) // then it is searched as it is stored
 	named := s.query.names(first.Coordinate) || s.query.names(stored.Coordinate) || s.query.namesItemOf(first)
-	if !named && !s.query.describes(first) {
+	if !named && !s.namesOwnID(first) && !s.query.describes(first) {
 		return nil
 	}
 	var at place
@@ -166,6 +172,7 @@ func (s *search) match(stored *record.Record) *Record {
 	if ids := opening.EventIDs(first); len(ids) > 0 {
 		r.EventID = ids[0]
 	}
+	r.verdicts = s.verdictsOn(stored, first)
 	s.found[at] = r
 	s.Records = append(s.Records, r)
 	return r

@@ -167,7 +167,8 @@ var series = []seriesDef{
 var sinkSeries = []seriesDef{
 	{
 		"weir_balance_records", "The parts of the sink's balance. Their sum is what was stored for it. The state " +
-			"withdrawn appears only once an outbox or the hand-off is used.", []string{"state"},
+			"withdrawn appears only once an outbox or the hand-off is used, and filtered once a rule has left out a record.",
+		[]string{"state"},
 	},
 	{"weir_given_up_records", "Records that will never be delivered, by cause.", []string{"cause"}},
 	{"weir_receiver_state", "1 for the current state of each URL of a weida sink.", []string{"receiver", "state"}},
@@ -202,7 +203,7 @@ var sinkSeries = []seriesDef{
 	},
 	{
 		"weir_skipped_records_total",
-		"Records skipped because their source is not routed to this sink.",
+		"Records skipped because their source is not routed to this sink, or its rules leave them out.",
 		[]string{"shard"},
 	},
 	{
@@ -383,6 +384,9 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 		collectSink(&st.Sinks[i], name, gauge, count)
 		if n := st.Sinks[i].Balance.Withdrawn; n > 0 || canWithdraw(&st) {
 			gauge("weir_balance_records", float64(n), append([]string{"withdrawn"}, name...)...)
+		}
+		if n := st.Sinks[i].Balance.Filtered; n > 0 {
+			gauge("weir_balance_records", float64(n), append([]string{"filtered"}, name...)...)
 		}
 		ch <- c.histogram("weir_sink_request_seconds", requestTimes[i], name...)
 		for n, h := range times[i] {

@@ -120,7 +120,7 @@ func (p *Plan) deliverStage(ctx context.Context, shards []*shard, queue *deadlet
 	// The replay reports these in its result, so the drain must not log them.
 	to.Drain.Observer.DeadLettered = func(int, int, string) {}
 	to.Drain.Observer.ItemsDiscarded = func(int, int, string) {}
-	to.Drain.Host = host.Options{OwnsProcess: true}
+	to.Drain.Host = host.Options{OwnsProcess: true, Rules: p.rules}
 	d, err := drain.New(shards, to.Sink, queue, to.Drain)
 	if err != nil {
 		return observation{}, err

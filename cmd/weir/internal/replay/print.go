@@ -102,6 +102,7 @@ func (c *copier) copySegments(ctx context.Context, s *shard) error {
 func (c *copier) copyBatch(ctx context.Context, s *shard, batch []record.Record) error {
 	r := &c.result
 	defer func() { c.progress(Progress{Records: r.Records, Percent: c.plan.percent}) }()
+	batch = slices.DeleteFunc(batch, func(stored record.Record) bool { return !c.plan.rules.Wants(&stored) })
 	if len(batch) == 0 {
 		return nil
 	}

@@ -234,10 +234,11 @@ function keyQueues(keys) {
 function balance(sink, named) {
 	const b = sink.balance, atLeast = b.at_least ? "at least " : "", about = b.estimated ? "about " : "";
 	const terms = [
-		["stored", b.stored, about || atLeast], ["= delivered", b.delivered], ["+ waiting", b.waiting, about],
+		["stored", b.stored, about || atLeast], ["= delivered", b.delivered], ["+ waiting", b.waiting, b.waiting_at_most ? "at most " : about],
 		["+ parked", b.parked], ["+ dead", b.dead], ["+ given up", b.given_up, atLeast],
 	];
 	if (b.withdrawn > 0) terms.push(["+ withdrawn", b.withdrawn]);
+	if (b.filtered > 0) terms.push(["+ filtered", b.filtered]);
 	if (b.unknown > 0) terms.push(["+ unknown", b.unknown]);
 	const progress = [b.waiting > 0 ? `${about}${records(b.waiting)} waiting; the oldest is ${time(sink.oldest_age_seconds)} old.` : "No backlog."];
 	if (sink.fresh_stopped_by) progress.push("New records are not sent first at present.");

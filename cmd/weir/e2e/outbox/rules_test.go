@@ -1,0 +1,63 @@
+//go:build servers && linux
+
+package outbox
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-agent/weir/sources/outboxsource"
+)
+
+// routed has a sink with some lines for the endpoint, and one that discards every row.
+func (s *site) routed(lines, httpLines string) settings {
+	return settings{Sinks: "[[sink]]\n" + lines + "\n" + s.app.HTTPSink("") + httpLines +
+		"\n[[sink]]\nname = 'rest'\ntype = 'discard'"}
+}
+
+func TestRowsAreRoutedByTheirColumns(t *testing.T) {
+	runAll(t, map[string]func(*site){
+		"a filtered row is done, and a template reads a column": func(s *site) {
+			s.insert(30, "e", "i % 3")
+			s.sql("UPDATE outbox SET type = 'order.paid' WHERE aggregate = '1'")
+			a := s.start(s.routed("only = ['{header.type}=order.*']",
+				`record = '{"type":{{json (field "header.type")}},"data":{{.Payload}}}'`))
+			s.awaitRows(0)
+			accepted := s.endpoint.Accepted()
+			s.wantEqual("requests", len(accepted), 10)
+			s.wantText(accepted[0].Body, `{"type":"order.paid","data":{`)
+			a.run("drain", "wait", "--strict")
+			s.wantEqual("filtered", a.status().Sinks[0].Balance.Filtered, 20)
+		},
+		"a rule on a column that does not exist takes no row": func(s *site) {
+			s.insert(3, "e", "i")
+			a := s.start(s.routed("only = ['{header.typo}=t']", ""))
+			a.awaitProblem("has {header.typo}, which no column")
+			s.awaitRows(3)
+			s.must(a.Edit("typo", "type"))
+			a.run("reload")
+			s.settleWithoutDuplicates()
+		},
+		"a column that is too large is no mismatch": func(s *site) {
+			s.insert(3, "e", "i")
+			s.sql("UPDATE outbox SET type = repeat('t', 40000) WHERE aggregate = '2'")
+			s.start(s.routed("only = ['{header.type}=t*']", "")).awaitDead(1)
+			s.awaitRows(1)
+		},
+		"a new rule on another column judges the open rows by that column": func(s *site) {
+			s.sql("ALTER TABLE outbox ADD region text DEFAULT 'eu'")
+			a := s.start(s.routed("only = ['{header.type}=t']", ""))
+			a.run("drain", "pause")
+			s.insert(4, "e", "i")
+			s.sql("INSERT INTO outbox (aggregate, type, region, payload) VALUES (9, 't', 'us', '{}')")
+			a.await("the copies", func(o outboxsource.Status) bool { return o.OpenRows == 5 })
+			s.must(a.Edit("{header.type}=t", "{header.region}=eu"))
+			a.run("reload")
+			a.run("drain", "resume")
+			s.awaitRows(0)
+			s.wantEqual("events", strings.Join(slices.Sorted(slices.Values(each(s.endpoint.Accepted(), eventOf))), " "),
+				"e1 e2 e3 e4")
+		},
+	})
+}

@@ -1,0 +1,105 @@
+package engine_test
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+
+	"github.com/weir-agent/weir/internal/delivery/host"
+	"github.com/weir-agent/weir/wab/record"
+)
+
+// classes is a set of the kinds of event that rules tell apart.
+type classes uint8
+
+const classCount = 8
+
+// classOf divides the events of one key, but gives each copy of a row the same class.
+func classOf(number, key int) classes {
+	if key >= firstRowKey {
+		return 1 << (key % classCount)
+	}
+	return 1 << (number % classCount)
+}
+
+func (e *event) class() classes { return classOf(e.number, e.key) }
+
+// rulesWithout returns the rules that leave some classes out.
+func rulesWithout(unwanted classes) host.Rules {
+	if unwanted == 0 {
+		return host.Rules{}
+	}
+	return host.Rules{ID: uint64(unwanted), Match: func(r *record.Record) bool {
+		number, _ := numberOf(r.Payload)
+		_, rest, _ := bytes.Cut(r.Payload, []byte(`"key":`))
+		digits, _, _ := bytes.Cut(rest, []byte(","))
+		key, _ := strconv.Atoi(string(digits))
+		return classOf(number, key)&unwanted == 0
+	}}
+}
+
+// setRules gives the next drain of p other rules. What waits for it and is unwanted now is no longer owed.
+func (w *world) setRules(p *endpoint, unwanted classes) {
+	w.tell("%s leaves out %08b", p.name, unwanted)
+	w.locked(func() {
+		p.changed |= p.unwanted ^ unwanted
+		p.unwanted = unwanted
+		w.debts = slices.DeleteFunc(w.debts, func(d *debt) bool { return d.to == p && !p.wants(d.event) })
+	})
+}
+
+func (w *world) reloadRules(sink int, unwanted classes) {
+	w.setRules(w.endpoints[sink], unwanted)
+	fresh, o := w.connect(w.endpoints[sink])
+	w.must(w.engine.Deliveries[sink].Restart(fresh, &o))
+}
+
+func (p *endpoint) wants(e *event) bool { return e.class()&p.unwanted == 0 }
+
+// checkRulesLocked holds the rule that no call starts with a record that the rules of its drain leave out. A requeued
+// letter is exempt, and so is one from the quarantine, provided that earlier rules of this period have wanted it.
+func (c connection) checkRulesLocked(records []record.Record) {
+	w := c.world
+	for i := range records {
+		number, err := numberOf(records[i].Payload)
+		if err != nil || number >= len(w.events) || w.events[number].class()&c.unwanted == 0 {
+			continue
+		}
+		mayBeRequeued := c.to.requeued[records[i].ID] || len(w.keys) > 1
+		if !mayBeRequeued || w.events[number].class()&c.to.changed == 0 {
+			w.violated(c.to, "rules: %d is sent, although the sink leaves out %08b", number, c.unwanted)
+		}
+	}
+}
+
+// playRules repeats the periods with rules that change.
+func (h *history) playRules() {
+	h.hasRules = true
+	for range 2 {
+		h.changeRules()
+		if h.relay != nil {
+			h.playRelayPeriod()
+		} else {
+			h.playPeriod()
+		}
+	}
+}
+
+// withRules adds the steps that change rules, in the periods that have them.
+func (h *history) withRules(steps []func()) []func() {
+	if !h.hasRules {
+		return steps
+	}
+	return append(steps, slices.Repeat([]func(){h.changeRules}, len(steps)/3)...)
+}
+
+func (h *history) changeRules() {
+	i := h.random.IntN(len(h.endpoints))
+	one := classes(1) << h.random.IntN(classCount)
+	unwanted := oneOf(h, 0, one, ^one, classes(h.random.Uint32()), classes(h.random.Uint32()))
+	if h.oneIn(3) {
+		h.whileStopped(func() { h.setRules(h.endpoints[i], unwanted) })
+	} else {
+		h.reloadRules(i, unwanted)
+	}
+}
