@@ -74,6 +74,13 @@ func TestCluster(t *testing.T) {
 	weidatest.Run(t, nil, "sub", nodes[1].URL("/q"), "--queue", "--count", "1").Want(t, 1, "", "queue set --consume")
 	cluster("queue", "set", "/q", "--consume", key).Want(t, 0, "", "")
 	consumeOne(t, nodes[0], nodes[1].URL("/q"), "body 1", 1)
+	request(nodes[1], "/q", "forged").Want(t, 1, "", "")
+	cluster("queue", "set", "/q", "--consume", "*").Want(t, 0, "", "")
+	for _, n := range nodes {
+		if q := weidatest.ListQueues(t, n); q[0].Messages != 1 {
+			t.Errorf("a key that is named only as a consumer has published: %+v", q)
+		}
+	}
 
 	dir := filepath.Join(t.TempDir(), "backup")
 	cluster("cluster", "backup", dir).Want(t, 0, "", "")

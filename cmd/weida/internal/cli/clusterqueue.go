@@ -57,7 +57,8 @@ func specFlags(cmd *cobra.Command) {
 	f.String("max-retry-delay", "", "maximum delay before a redelivery (default 1m)")
 	f.String("settle-timeout", "", "acknowledgement timeout for one message, like 5m; 0: no limit")
 	f.Int("known-ids", 0, "size of the deduplication window, in ids; -1: disabled (default 65536)")
-	f.StringSlice("publish", nil, "fingerprints and users that can publish; none: any client that can connect")
+	f.StringSlice("publish", nil,
+		"fingerprints and users that can publish; none: any client whose key no queue names as a consumer")
 	f.StringSlice(
 		"consume",
 		nil,

@@ -363,14 +363,11 @@ func TestTheCheckJudgesModesButNotOwnersForAnotherUser(t *testing.T) {
 func TestAStartAsAnotherUserNamesTheOwnerAndTheRemedy(t *testing.T) {
 	program := programForAnyUser(t)
 	for change, owner := range map[string]string{
-		"chown -R 4322 weir-data": "4322", "chown -R 0 weir-data": "0", "chown 0 weir-data/LOCK": "0",
+		"chown -R 4322 data": "4322", "chown -R 0 data": "0", "chown 0 data/LOCK": "0",
 	} {
 		t.Run(change, func(t *testing.T) {
-			s := prepareSite(t, program, startCase{config: sinkInOut, script: "mkdir out", asRoot: "true"})
-			if log, started := s.start(); !started {
-				t.Fatal(log)
-			}
-			s.shell(change, nil)
+			const script = "mkdir -m 700 out data; touch data/LOCK; chmod 600 data/LOCK"
+			s := prepareSite(t, program, startCase{config: sinkInOut, script: script, asRoot: change})
 			log, started := s.start()
 			if started || !strings.Contains(log, "belongs to user id "+owner+";") || !strings.Contains(log, "chown -R 4320 ") {
 				t.Errorf("want the owner and the remedy:\n%s", log)
