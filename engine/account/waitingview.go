@@ -187,7 +187,9 @@ func (w *Waiting) placeLetters() {
 		}
 		s.ofLetters = rangesOf(s.letters, func(deadletter.Kind) bool { return true })
 		s.dead = rangesOf(s.letters, func(kind deadletter.Kind) bool { return kind == deadletter.Dead })
-		s.parked = rangesOf(s.letters, func(kind deadletter.Kind) bool { return isFailure(kind) && kind != deadletter.Dead })
+		s.parked = rangesOf(s.letters, func(kind deadletter.Kind) bool {
+			return isFailure(kind) && kind != deadletter.Dead
+		})
 	}
 }
 

@@ -117,7 +117,9 @@ func (o *adoptedObject) hasOutdatedMarks() bool {
 
 // hasOutdatedDeaths reports whether a record has died, or was requeued, since the object was written.
 func (o *adoptedObject) hasOutdatedDeaths() bool {
-	return o.hasUnfinished(func(s *slot) bool { return (s.past.Fate == tracking.Rejected) != (s.stored == tracking.Rejected) })
+	return o.hasUnfinished(func(s *slot) bool {
+		return (s.past.Fate == tracking.Rejected) != (s.stored == tracking.Rejected)
+	})
 }
 
 // replaceBy makes o stand for a new object, which has its unfinished records and their present marks.

@@ -477,7 +477,9 @@ func (d *directory) hasOffer(sink SinkID) bool {
 func (d *directory) reserve(sink SinkID) (offer, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	names := d.namesLocked(func(name backlogName, s *sighting) bool { return s.isFor(sink) && d.isOfferedLocked(name, s) })
+	names := d.namesLocked(func(name backlogName, s *sighting) bool {
+		return s.isFor(sink) && d.isOfferedLocked(name, s)
+	})
 	if len(names) == 0 || d.hasFailed {
 		return offer{}, false
 	}

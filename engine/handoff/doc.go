@@ -23,8 +23,8 @@
 // # The parts
 //
 // Each sink has a copier, which keeps this weir's backlog in the bucket, and an adopter, which delivers other backlogs.
-// One directory lists the prefix for all of them. A probe tests the bucket. Each part, and each lease, runs in its own
-// goroutine. None of them holds a lock during a request, and neither an ack nor a drain ever waits for them.
+// One directory lists the prefix for all of them, and one probe tests the bucket. Each part, and each lease, runs in
+// its own goroutine. None of them holds a lock during a request, and neither an ack nor a drain ever waits for them.
 //
 // # The states of a backlog
 //

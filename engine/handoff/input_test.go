@@ -65,7 +65,9 @@ func TestAnUnusableObjectIsReportedAndStays(t *testing.T) {
 		"announced bomb": {object: plainObject(1, 1<<32-1, bomb), reason: "the limit is 17825792"},
 		"hidden bomb":    {object: plainObject(1, 100, bomb), reason: "the batch is damaged"},
 		"many records":   {object: plainObject(1<<32-1, 100, nil), reason: "its name says 1"},
-		"version 0":      {object: appendChecksum(withByte(valid, versionAt, 0)[:len(valid)-checksumBytes]), reason: "damaged"},
+		"version 0": {
+			object: appendChecksum(withByte(valid, versionAt, 0)[:len(valid)-checksumBytes]), reason: "damaged",
+		},
 		"too many marks": {
 			object: appendChecksum(withByte(valid, headerBytes+sizesBytes, 200)[:len(valid)-checksumBytes]),
 			reason: "its marks are invalid",

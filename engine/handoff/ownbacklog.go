@@ -27,8 +27,8 @@ type ownBacklog struct {
 
 // continueMarked continues the backlogs that earlier runs have left for the sink, and returns the other markers.
 //
-// New objects go into the newest backlog that has the sink's present name, type, destination and sources. The objects of any other
-// backlog move there, as after a rename.
+// New objects go into the newest backlog that has the sink's present name, type, destination and sources. The
+// objects of any other backlog move there, as after a rename.
 func (c *copier) continueMarked(markers []marker) (others []marker) {
 	names := append([]string{c.sink.ID.Name}, c.engine.FormerNames(c.sink.ID.Name)...)
 	sources := bitsOf(c.sink.Sources)

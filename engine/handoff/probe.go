@@ -24,8 +24,8 @@ var probeSink = SinkID{Name: "weir", Type: "test"}
 
 var (
 	errForgetsWrites = errors.New("test the bucket: the server does not return an object that it has just accepted")
-	errRefusesClaims = errors.New("test the bucket: the server refuses a write with If-Match although the ETag matches, " +
-		"so no weir could keep a lease or adopt the backlog of a crashed pod")
+	errRefusesClaims = errors.New("test the bucket: the server refuses a write with If-Match although the ETag " +
+		"matches, so no weir could keep a lease or adopt the backlog of a crashed pod")
 )
 
 // probe proves that the bucket can do all that an outage will ask of it. One goroutine calls its methods.

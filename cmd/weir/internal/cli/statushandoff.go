@@ -25,8 +25,8 @@ func printHandoff(w io.Writer, h *handoff.Status) {
 	}
 	fmt.Fprintf(w, "\t%s\n", admin.Printable(h.Target))
 	if h.RecordsInAdoptedBacklogs+h.RecordsInUnclaimedBacklogs > 0 {
-		fmt.Fprintf(w, "\t%s in adopted backlogs, %d in unclaimed ones\n", units.Count(h.RecordsInAdoptedBacklogs, "record"),
-			h.RecordsInUnclaimedBacklogs)
+		fmt.Fprintf(w, "\t%s in adopted backlogs, %d in unclaimed ones\n",
+			units.Count(h.RecordsInAdoptedBacklogs, "record"), h.RecordsInUnclaimedBacklogs)
 	}
 	if h.Adoptions > 0 {
 		fmt.Fprintf(w, "adopted\t%s with %s since startup; %d in progress, %d from an expired lease\n",

@@ -191,7 +191,8 @@ func (c *Config) printHandoff(w io.Writer) error {
 		return fmt.Errorf("handoff.url: %w", err)
 	}
 	_, err = fmt.Fprintf(w, "handoff: records that wait for %s are copied to %s, and any weir with that URL and "+
-		"the same destination may deliver them\nhandoff: there is no order between pods, not even between a pod and its replacement\n",
+		"the same destination may deliver them\nhandoff: there is no order between pods, not even between a pod and "+
+		"its replacement\n",
 		units.FormatDuration(c.Handoff.Interval), bucket.Target())
 	return err
 }

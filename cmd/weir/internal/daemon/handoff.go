@@ -132,7 +132,8 @@ func (p *handoffPart) assign(ctx context.Context, name string) (int, error) {
 	}
 	n, err := p.handoff.Assign(ctx, name)
 	if err == nil {
-		p.unlimited.Warn("an operator has this weir adopt backlogs, whatever their destination", "name", name, "backlogs", n)
+		p.unlimited.Warn("an operator has this weir adopt backlogs, whatever their destination", "name", name,
+			"backlogs", n)
 	}
 	return n, err
 }
