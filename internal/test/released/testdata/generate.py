@@ -371,6 +371,20 @@ def balanced(w: Work) -> None:
     w.finish(owed)
 
 
+def filtered(w: Work) -> None:
+    for unwanted in ("first", "second"):
+        w.configure(config().replace("[sink]\n", f'[sink]\nexcept = ["{{.type}}={unwanted}"]\n'))
+        p = w.weir()
+        w.push([b'{"type":"first"}', b'{"type":"second"}'])
+        w.run("weir drain wait", check=False)
+        stop(p)
+    p = w.weir()
+    w.endpoint.status = down
+    owed, _ = w.push([b'{"type":"first"}', b'{"type":"second"}'])
+    stop(p)
+    w.finish([owed])
+
+
 def retained(w: Work) -> None:
     for record, wab in ((b"deleted", ""), (b"first", 'retention = "36500d"\n'), (b"second", 'retention = "36500d"\n')):
         w.configure(config(wab))
@@ -800,7 +814,7 @@ def main():
     commit, binaries, *kinds = sys.argv[1:]
     makers = (plain, encrypted, routed, named, wide, resumed, pushed, parked, skipped, history, broker, backup)
     later = (balanced, retained, forwarded, spilled, ranged, restarted, rerouted, backfilled, verified, subscribed,
-             connected, continued, copying, withdrawn, lapsed, migrating)
+             connected, continued, copying, withdrawn, lapsed, migrating, filtered)
     known = {f.__name__: f for f in (*makers, *later)}
     for kind in kinds:
         golden = Path(__file__).resolve().parent / f"{commit}-{kind}"
