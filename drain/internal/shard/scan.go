@@ -82,7 +82,7 @@ func (k *scanner) step(now time.Time) time.Time {
 	if k.scan.retryAt.After(now) {
 		return k.scan.retryAt
 	}
-	if !blocked || !k.admitFirst(k.scan) {
+	if !blocked || !k.hasRoomAhead() || !k.admitFirst(k.scan) {
 		k.readMore(k.scan)
 	}
 	if blocked {
@@ -186,6 +186,18 @@ func (k *scanner) isAbsent(stream route.Stream) bool {
 // hidesItsStream reports whether the scan has skipped records of a stream without keys that is now wanted.
 func (k *scanner) hidesItsStream(r scanned) bool {
 	return !r.stream.Rule.Keyed() && k.isTaken(r) && k.isAbsent(r.stream)
+}
+
+// hasRoomAhead reports whether the records that were admitted ahead leave room for another. In an outage each of them
+// fails and stays, so further keys must make do with probes, which keep nothing in memory.
+func (k *scanner) hasRoomAhead() bool {
+	bytes := 0
+	for _, p := range k.pending.outbox.all {
+		if p.batch != k.pending.fresh && !k.pending.tracker.HasRead(p.Start()) {
+			bytes += p.Size().Bytes
+		}
+	}
+	return bytes < max(k.pending.limit(threshold.WindowBytes)/4, k.router.Batch.Bytes)
 }
 
 // admitFirst starts to read the next record that could pass a crowded window, and reports whether there is one.
