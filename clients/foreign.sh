@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # foreign.sh COMMAND...: checks that COMMAND, which connects to WEIR_SOCKET, rejects a daemon run by
-# another user unless the socket's directory or WEIR_DAEMON_UID establishes trust (docs/reference/wire.md,
+# another user unless the socket's directory or WEIR_DAEMON_UID establishes trust (docs/spec/wire.md,
 # "Who listens"). Needs root and setpriv.
 set -euo pipefail
 if [ "$(id -u)" != 0 ] || ! command -v setpriv >/dev/null; then

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # tls.sh COMMAND...: checks that COMMAND, which connects to WEIR_SOCKET, works over TLS and fails if
-# either side does not trust the other's certificate (docs/reference/wire.md, "Over the network").
+# either side does not trust the other's certificate (docs/spec/wire.md, "Over the network").
 # With EXPIRED=1, it must also name its own expired certificate as the cause.
 # With ARGUMENTS=1, it must also pass the files in TLS_CA, TLS_CERT and TLS_KEY, if set, as arguments to its client.
 set -euo pipefail

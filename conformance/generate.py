@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Generate the conformance vectors for weir wire v1 and (via weida_vectors.py) weida version 0.
 
-This is an independent codec: it follows docs/reference/wire.md, shares no code with the Go codec, and uses
+This is an independent codec: it follows docs/spec/wire.md, shares no code with the Go codec, and uses
 only struct, zlib and hashlib.
 
     python3 generate.py           write vectors/*.json

@@ -1,4 +1,4 @@
-"""The vectors for docs/reference/wire.md, "Numbered pushes": one conversation with a new daemon."""
+"""The vectors for docs/spec/wire.md, "Numbered pushes": one conversation with a new daemon."""
 
 import struct
 import zlib

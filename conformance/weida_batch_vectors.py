@@ -1,4 +1,4 @@
-"""Vectors for weida's record batches (docs/weida/protocol.md) and their envelopes (docs/reference/format.md)."""
+"""Vectors for weida's record batches (docs/weida/protocol.md) and their envelopes (docs/spec/format.md)."""
 
 import hashlib
 import struct

@@ -1,4 +1,4 @@
-// Package ingest serves the wire protocol (docs/reference/wire.md) on a Unix socket and appends the records
+// Package ingest serves the wire protocol (docs/spec/wire.md) on a Unix socket and appends the records
 // to the log.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.

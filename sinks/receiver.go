@@ -7,7 +7,7 @@ type Receiver struct {
 	// URL is the configured address, without secrets.
 	URL string
 	// State is connecting, reachable, lagging, full, slow, failing, refused or down; see
-	// docs/sinks/weida.md, "Receivers".
+	// docs/sources/hub.md, "Receivers".
 	State string
 	// Home says that the sink sends its ordered records there.
 	Home bool

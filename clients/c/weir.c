@@ -468,7 +468,7 @@ static int owns_directory(const char *path, uid_t uid) {
 	}
 }
 
-/* check_listener rejects an untrusted listener. See docs/reference/wire.md, "Who listens". */
+/* check_listener rejects an untrusted listener. See docs/spec/wire.md, "Who listens". */
 static weir_status check_listener(weir_client *c) {
 	uid_t uid;
 	char text[24];
@@ -847,7 +847,7 @@ weir_status weir_health(weir_client *c) {
 	return round_trip(c, WEIR_T_HEALTH, parts, 1, body, &n);
 }
 
-/* ---- Numbered pushes: see docs/reference/wire.md ---- */
+/* ---- Numbered pushes: see docs/spec/wire.md ---- */
 
 enum { OLDEST = 1, RESENT = 2, CLAIM = 4, POSITION = 16 };
 enum { MAYBE_TWICE = 1, FENCED = 2 };
@@ -928,7 +928,7 @@ static void new_token(uint8_t token[TOKEN_LEN]) {
 
 /* ---- The producer ----
  *
- * See docs/reference/wire.md, "What a producer does". out holds the records without an outcome, oldest first.
+ * See docs/spec/wire.md, "What a producer does". out holds the records without an outcome, oldest first.
  * Each takes WEIR_FRAME_OVERHEAD bytes more than its payload and its position:
  *
  *   COUNT_AT         if it is the first of a frame in flight: the frame's number of records

@@ -11,7 +11,7 @@
 #pragma GCC visibility push(hidden)
 
 /* weir_tls_dial connects and authenticates to an address that starts with WEIR_TLS_SCHEME
- * (docs/reference/wire.md, "Over the network"). It returns the connection and stores its non-blocking socket
+ * (docs/spec/wire.md, "Over the network"). It returns the connection and stores its non-blocking socket
  * in *fd. On failure it returns NULL and writes the reason to why; errno is ECONNREFUSED if
  * nothing listens. If given is NULL, the environment variables name the certificates. */
 void *weir_tls_dial(const char *address, struct ssl_ctx_st *given, int timeout_ms, int *fd, char *why, size_t why_len);

@@ -18,7 +18,7 @@ type Options struct {
 	// Path is the daemon's socket; by default $WEIR_SOCKET, the socket that $WEIR_CONFIG or
 	// $WEIR_DATA_DIR implies, or weir-data/weir.sock (docs/guides/clients.md, "Finding the socket").
 	// The client rejects a listener run by an
-	// untrusted user; see docs/reference/wire.md, "Who listens".
+	// untrusted user; see docs/spec/wire.md, "Who listens".
 	Path string
 	// Timeout bounds each call, in addition to the call's context; default 30 s.
 	Timeout time.Duration

@@ -21,7 +21,7 @@ const (
 )
 
 // sender is the state of a Producer's goroutine, which opens one session after another and decides
-// what becomes of the batches that each leaves in flight (docs/reference/wire.md, "What a producer does").
+// what becomes of the batches that each leaves in flight (docs/spec/wire.md, "What a producer does").
 type sender struct {
 	p        *Producer
 	mode     mode // of the next session

@@ -12,7 +12,7 @@ data:
 
     [handoff]
     # Other pods deliver the backlog that this one leaves. The pod's role must be able to use the prefix. Without this
-    # section, the backlog is lost with the pod. See docs/guides/ephemeral-disks.md.
+    # section, the backlog is lost with the pod. See docs/operations/ephemeral-disks.md.
     url = "s3://example-backlogs/app?region=eu-central-1"
 
     [socket]

@@ -1,4 +1,4 @@
-// Package datadir knows the layout of a data directory (docs/reference/format.md). The daemon, its commands and
+// Package datadir knows the layout of a data directory (docs/spec/format.md). The daemon, its commands and
 // package spool share it, so that each of them can continue where another has stopped.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.

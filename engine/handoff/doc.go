@@ -1,5 +1,5 @@
 // Package handoff copies the records that wait for a sink to a bucket, and delivers those that other weirs have left
-// there. docs/reference/handoff.md has the guarantee, the format and the limits.
+// there. docs/operations/ephemeral-disks.md has the guarantee, the format and the limits.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
 //

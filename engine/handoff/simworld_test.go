@@ -20,7 +20,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// This file has the world of a simulation, and the oracle, which is the guarantee of docs/reference/handoff.md. The
+// This file has the world of a simulation, and the oracle, which is the guarantee of docs/operations/ephemeral-disks.md. The
 // engines and the hand-offs are real. They run in virtual time, on disks in memory.
 
 // world is a fleet, its bucket and its endpoints.

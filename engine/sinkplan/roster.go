@@ -13,7 +13,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// The roster is stored in a file named sinks_N; docs/reference/format.md, "The sinks' roster", has its format. It is
+// The roster is stored in a file named sinks_N; docs/spec/format.md, "The sinks' roster", has its format. It is
 // only a hint: without it, a renamed sink counts as one that is removed and one that is added.
 const (
 	rosterPrefix   = "sinks_"

@@ -22,7 +22,7 @@ const (
 	BadBatchFraming  Reason = 0x0B
 )
 
-// String returns the name that docs/reference/wire.md uses, or the number of an unassigned reason.
+// String returns the name that docs/spec/wire.md uses, or the number of an unassigned reason.
 func (r Reason) String() string {
 	switch r {
 	case BadMagic:

@@ -69,7 +69,7 @@ const (
 	AckBatch            Type = 0x09
 )
 
-// String returns the name that docs/reference/wire.md uses, or the number of an unassigned type.
+// String returns the name that docs/spec/wire.md uses, or the number of an unassigned type.
 func (t Type) String() string {
 	switch t {
 	case Push:

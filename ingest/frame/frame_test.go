@@ -19,7 +19,7 @@ func unhex(t *testing.T, s string) []byte {
 	return b
 }
 
-// Frames written out by hand; docs/reference/wire.md shows the first.
+// Frames written out by hand; docs/spec/wire.md shows the first.
 const (
 	pushHello   = "57454952 01 01 01 00 05000000 66ad7d3c 68656c6c6f 86a61036"
 	trackHello  = "57454952 01 06 01 00 05000000 e893daf9 68656c6c6f 86a61036"

@@ -7,7 +7,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// The message types of docs/reference/wire.md, "Numbered pushes".
+// The message types of docs/spec/wire.md, "Numbered pushes".
 const (
 	PushNumbered Type = 0xF0
 	Progress     Type = 0xF1

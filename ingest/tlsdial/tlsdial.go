@@ -1,5 +1,5 @@
 // Package tlsdial connects to a remote weir, using the address format and environment variables
-// that all client libraries share (docs/reference/wire.md, "Over the network").
+// that all client libraries share (docs/spec/wire.md, "Over the network").
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
 package tlsdial

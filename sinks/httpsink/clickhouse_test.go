@@ -47,7 +47,7 @@ func startChDB(t *testing.T) (query func(string) string) {
 	}
 }
 
-// Checks what docs/receivers/clickhouse.md says about values.
+// Checks what docs/sinks/presets.md says about values.
 func TestValuesInACurrentClickHouse(t *testing.T) {
 	query := startChDB(t)
 	e := newEndpoint(t, func(_ int, w http.ResponseWriter, r *request) {

@@ -1,6 +1,6 @@
 // Package mysqlsink delivers records to a MySQL or MariaDB table, with one INSERT per batch and one
 // row per record. A unique key on the record id makes redelivery a no-op. A record is delivered
-// when the server reports the commit. See docs/sinks/mysql.md.
+// when the server reports the commit. See docs/sinks/sql.md.
 //
 // Each statement is atomic. The outcomes are:
 //

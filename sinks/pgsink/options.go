@@ -1,6 +1,6 @@
 // Package pgsink delivers records to a PostgreSQL table, with one INSERT per batch and one row per
 // record. A unique constraint on the record id makes redelivery a no-op (ON CONFLICT DO NOTHING). A
-// record is delivered when the server reports the commit. See docs/sinks/postgres.md.
+// record is delivered when the server reports the commit. See docs/sinks/sql.md.
 //
 // Each statement is atomic. The outcomes, by SQLSTATE, are:
 //

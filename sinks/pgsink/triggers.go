@@ -16,7 +16,7 @@ const findTriggers = withPartitions + `SELECT DISTINCT tgname::text, tginitdefer
 	WHERE tgtype::int & (2 | 4 | 64) = 4 AND (tgtype::int & 1 = 1 OR tgrelid = to_regclass($1))
 		AND tgenabled IN ('O', 'A') AND NOT tgisinternal ORDER BY 1`
 
-// grouping says what ordered rows may share, so that no trigger sees a later row. See docs/sinks/postgres.md, "Order".
+// grouping says what ordered rows may share, so that no trigger sees a later row. See docs/sinks/sql.md, "Order".
 type grouping int
 
 const (

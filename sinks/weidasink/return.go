@@ -10,7 +10,7 @@ import (
 )
 
 // A displaced edge returns to a receiver that ranks above its home, the target. It questions first the target, which
-// delays no record, and then the home. docs/sinks/weida.md, "Returning to the preferred hub", has the states.
+// delays no record, and then the home. docs/sources/hub.md, "Returning to the preferred hub", has the states.
 //
 // A return keeps the order, because the home gets no request from before its question until the edge has moved. Its yes
 // therefore covers every record that it will ever deliver for this edge.

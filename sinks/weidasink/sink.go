@@ -1,6 +1,6 @@
 // Package weidasink delivers records to a hub, or to a queue on a weida broker. A compressed batch is one
 // request (batch.go), and the reply confirms how durably it is stored. A peer that takes no batches gets one
-// request for each record, with the id under extension key 64 (single.go). See docs/sinks/weida.md for the
+// request for each record, with the id under extension key 64 (single.go). See docs/sources/hub.md for the
 // guarantees, and docs/weida/protocol.md for the formats.
 //
 // A record is delivered only when its confirm reaches Options.RequiredAck, on a link whose peer guarantees

@@ -32,7 +32,7 @@ func (s *Source) appendOnce(log sources.Log, r *http.Request, body []byte, recor
 }
 
 // writerOf returns the name under which the log remembers a request. It is a hash of what makes two
-// requests the same: see docs/reference/http-source.md, "What makes a duplicate".
+// requests the same: see docs/sources/http.md, "What makes a duplicate".
 func (s *Source) writerOf(r *http.Request, digest string) wab.Writer {
 	identifies := func(header string) bool { return s.identifies(r, header) }
 	return s.hashRequest(r, identifies, digest+allHeaders)

@@ -11,7 +11,7 @@ import (
 var errQuery = refuse(http.StatusMethodNotAllowed, "only writes are taken here: send queries to the endpoint itself")
 
 // isQuery reports whether the client expects data in the response, which weir does not have. Many
-// clients query with POST. docs/reference/http-source.md lists those that weir knows.
+// clients query with POST. docs/sources/http.md lists those that weir knows.
 func isQuery(r *http.Request) bool {
 	path := strings.TrimSuffix(r.URL.Path, "/")
 	if isPrometheusQuery(r, path) {

@@ -160,7 +160,7 @@ func zstandard(t *testing.T, text string) string {
 	return string(w.EncodeAll([]byte(text), nil))
 }
 
-// Checks the table in docs/reference/http-source.md, "Successful responses".
+// Checks the table in docs/sources/http.md, "Successful responses".
 func TestProtocolResponses(t *testing.T) {
 	e := start(t, Options{})
 	const jsonType, protobuf = "application/json", "application/x-protobuf"

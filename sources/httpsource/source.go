@@ -1,5 +1,5 @@
 // Package httpsource accepts records over HTTP from programs that are unaware of weir. It responds
-// only after the request is on stable storage. docs/reference/http-source.md lists the responses for
+// only after the request is on stable storage. docs/sources/http.md lists the responses for
 // each protocol, and docs/sources/otlp.md describes the source of NewOTLP.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.

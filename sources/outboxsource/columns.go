@@ -55,7 +55,7 @@ func (t *table) chooseFields(o *Options, r *relation, n *needs) *problem {
 	available, omitted := t.fieldsOf(r)
 	if len(omitted) > 0 {
 		t.warnings = append(t.warnings, fmt.Sprintf("these columns are not available as {header.COLUMN}: %s. Rename "+
-			"those that a sink needs (docs/reference/outbox.md)", strings.Join(omitted[:min(len(omitted), 10)], ", ")))
+			"those that a sink needs (docs/sources/outbox.md)", strings.Join(omitted[:min(len(omitted), 10)], ", ")))
 	}
 	for _, f := range available {
 		if n.allColumns || f.column == t.key.Name || slices.Contains(n.columns, f.header) {

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// destinations is what the lease table says about the weirs that may relay a table; see docs/reference/format.md.
+// destinations is what the lease table says about the weirs that may relay a table; see docs/spec/format.md.
 type destinations struct {
 	Done string `json:"done"`
 	// Sinks has an element for each sink, because several customers can share one URL.

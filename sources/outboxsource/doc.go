@@ -1,4 +1,4 @@
-// Package outboxsource relays the rows of an outbox table in PostgreSQL. See docs/reference/outbox.md.
+// Package outboxsource relays the rows of an outbox table in PostgreSQL. See docs/sources/outbox.md.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
 //

@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the statements for the lease table. The lease has the name of the outbox, and the other rows add a suffix
-// to that. docs/reference/format.md specifies them.
+// to that. docs/spec/format.md specifies them.
 const (
 	destinationsSuffix = " destinations"
 	idsSuffix          = " ids"

@@ -134,7 +134,7 @@ const (
 	maxReasonBytes = 300
 )
 
-// storedMemory is one sink's part of a memory, as the lease table has it; see docs/reference/format.md.
+// storedMemory is one sink's part of a memory, as the lease table has it; see docs/spec/format.md.
 type storedMemory struct {
 	Version   int           `json:"version"`
 	Confirmed []byte        `json:"confirmed,omitempty"`

@@ -67,7 +67,7 @@ func TestASinkWithAnotherDestinationIsSparedNothing(t *testing.T) {
 	}
 }
 
-// The text was computed from docs/reference/format.md, without this package.
+// The text was computed from docs/spec/format.md, without this package.
 func TestTheStoredMemoryOfVersion1(t *testing.T) {
 	const text = `{"version":1,"confirmed":"apkfcjk0dg4gInn3Vo8GPA==","dead":[{"status":400,"reason":"NDAwOiB3w6RocnVuZw==","rows":"9ijDu3ibNi1DaIf8VSPYhg=="}]}`
 	r := &row{version: version{"1", "7"}, created: "2026-01-01 00:00:00+00", content: digest{1}}

@@ -25,7 +25,7 @@ const (
 	maxFieldsBytes = storedhttp.MaxHeadBytes - 1<<10
 )
 
-// idScheme is what the lease table contributes to the ids of a table's rows; see docs/reference/format.md.
+// idScheme is what the lease table contributes to the ids of a table's rows; see docs/spec/format.md.
 type idScheme struct {
 	Salt    string       `json:"salt"`
 	Earlier *earlierRows `json:"earlier,omitempty"`
@@ -186,7 +186,7 @@ func appendParts(dst []byte, parts ...string) []byte {
 	return dst
 }
 
-// idOf returns an id that is the same on every weir. Receivers store it, so its definition in docs/reference/outbox.md
+// idOf returns an id that is the same on every weir. Receivers store it, so its definition in docs/sources/outbox.md
 // must never change. content depends on the body, but not on xmin.
 func idOf(how *encoding, values [][]byte, body []byte) (id record.ID, content digest) {
 	t := how.table

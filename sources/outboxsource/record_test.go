@@ -46,7 +46,7 @@ func decode(t *testing.T, tb *table, values [][]byte) (uplink.Record, *storedhtt
 	return envelope, request
 }
 
-// The id was computed from the definition in docs/reference/outbox.md, without this package.
+// The id was computed from the definition in docs/sources/outbox.md, without this package.
 func TestTheIDOfARowNeverChanges(t *testing.T) {
 	envelope, _ := decode(t, usualTable(t), fetched(nil))
 	if got := envelope.ID.String(); got != "sha256:9c25ab1a7f51b6763e289c6f03894a42fd88454f92be700700a05307d5532338" {

@@ -12,7 +12,7 @@ const (
 	RoleFailing = "failing"
 )
 
-// Status describes a source that relays an outbox table (docs/reference/outbox.md).
+// Status describes a source that relays an outbox table (docs/sources/outbox.md).
 type Status struct {
 	// Table is the name in the configuration.
 	Table string `json:"table"`

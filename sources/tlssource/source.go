@@ -1,5 +1,5 @@
 // Package tlssource accepts remote producers. They use the Unix socket's protocol over TCP with
-// mutual TLS 1.3 (docs/reference/wire.md, "Over the network").
+// mutual TLS 1.3 (docs/spec/wire.md, "Over the network").
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// docs/reference/format.md, "A hub's digests", specifies these formats.
+// docs/spec/format.md, "A hub's digests", specifies these formats.
 const (
 	digestsVersion = 2
 	digestBytes    = 8

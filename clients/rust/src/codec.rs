@@ -150,7 +150,7 @@ pub fn header(kind: Type, d: Durability, payload_len: usize) -> [u8; HEADER_LEN]
     b
 }
 
-/// Decodes a header, running every check up to the payload limit in the order of docs/reference/wire.md.
+/// Decodes a header, running every check up to the payload limit in the order of docs/spec/wire.md.
 pub fn parse_header(b: &[u8; HEADER_LEN]) -> Result<Header, Verdict> {
     if &b[..4] != b"WEIR" {
         return Err(Verdict::BadMagic);

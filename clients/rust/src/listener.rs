@@ -1,4 +1,4 @@
-//! Verifies the user that listens on a socket. See docs/reference/wire.md, "Who listens".
+//! Verifies the user that listens on a socket. See docs/spec/wire.md, "Who listens".
 
 use std::io;
 use std::os::unix::fs::MetadataExt;

@@ -1,4 +1,4 @@
-//! TLS connections to a remote weir. See docs/reference/wire.md, "Over the network".
+//! TLS connections to a remote weir. See docs/spec/wire.md, "Over the network".
 
 use std::env;
 use std::io::{self, Error, ErrorKind, Read, Write};

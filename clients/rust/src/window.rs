@@ -37,7 +37,7 @@ enum Ending {
     Fallback,
 }
 
-/// See docs/reference/wire.md, "What a producer does". The payloads lie in `payloads` in send order, and stay
+/// See docs/spec/wire.md, "What a producer does". The payloads lie in `payloads` in send order, and stay
 /// there until their outcome:
 ///
 /// ```text

@@ -1,4 +1,4 @@
-//! Numbered pushes, without I/O to the daemon. See docs/reference/wire.md, "Numbered pushes".
+//! Numbered pushes, without I/O to the daemon. See docs/spec/wire.md, "Numbered pushes".
 //!
 //! [`Type`] lacks the two message types, because programs match on it exhaustively.
 

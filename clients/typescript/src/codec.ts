@@ -191,7 +191,7 @@ function endFrame(frame: Buffer): Buffer {
   return frame;
 }
 
-/** Decodes a header, running every check up to the payload limit in the order of docs/reference/wire.md. */
+/** Decodes a header, running every check up to the payload limit in the order of docs/spec/wire.md. */
 export function decodeHeader(bytes: Uint8Array): Header {
   if (bytes.length < HEADER_BYTES) throw new DecodeError("TruncatedFrame");
   const head = buffer(bytes);

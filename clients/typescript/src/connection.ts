@@ -24,7 +24,7 @@ const STICKY = 0o1000;
 
 /**
  * Returns the id of an untrusted user who could have created the socket, if there is one
- * (docs/reference/wire.md, "Who listens"). Node does not expose peer credentials, so this checks who owns the
+ * (docs/spec/wire.md, "Who listens"). Node does not expose peer credentials, so this checks who owns the
  * socket file and who could replace it.
  */
 function foreignOwner(path: string): number | undefined {

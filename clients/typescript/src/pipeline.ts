@@ -34,7 +34,7 @@ interface Flight {
 
 /**
  * A FIFO of records, whose outcomes are reported in the same order. A record is queued until
- * nextChunk returns it, and in flight after that. See docs/reference/wire.md, "What a producer does".
+ * nextChunk returns it, and in flight after that. See docs/spec/wire.md, "What a producer does".
  */
 export class Pipeline {
   readonly writer = new Writer();

@@ -3,7 +3,7 @@ import { isIP } from "node:net";
 import * as tls from "node:tls";
 import { encodeFrame, MessageType } from "./codec.js";
 
-/** The prefix of a remote address. See docs/reference/wire.md, "Over the network". */
+/** The prefix of a remote address. See docs/spec/wire.md, "Over the network". */
 export const TLS_SCHEME = "weir+tls://";
 
 function file(variable: string): Buffer | undefined {

@@ -1,4 +1,4 @@
-/** Numbered pushes, without I/O. See docs/reference/wire.md, "Numbered pushes". */
+/** Numbered pushes, without I/O. See docs/spec/wire.md, "Numbered pushes". */
 
 import { randomBytes } from "node:crypto";
 import { writeSync } from "node:fs";

@@ -6,7 +6,7 @@ import (
 	"github.com/weir-agent/weir/ingest/frame"
 )
 
-// writers follows the daemon's table in docs/reference/wire.md, "Numbered pushes". Its keys are names, or tokens.
+// writers follows the daemon's table in docs/spec/wire.md, "Numbered pushes". Its keys are names, or tokens.
 type writers map[string]*writer
 
 type writer struct {

@@ -11,7 +11,7 @@ import (
 )
 
 // A record of nearly the maximum size leaves no room for an envelope. If its original is kept elsewhere, the log can
-// store a shortened copy, whose last bytes stay in memory (docs/reference/format.md, "The shortened copy"). That is
+// store a shortened copy, whose last bytes stay in memory (docs/spec/format.md, "The shortened copy"). That is
 // enough, because a copy is sent only by the run that has stored it.
 
 const (

@@ -1,5 +1,5 @@
 // Package storedhttp encodes a whole HTTP request as a record. The format is specified in
-// docs/reference/format.md, "The stored request". The HTTP source writes it and the HTTP sink replays it.
+// docs/spec/format.md, "The stored request". The HTTP source writes it and the HTTP sink replays it.
 package storedhttp
 
 import (

@@ -23,7 +23,7 @@ func TestEncodingMatchesTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := markdown.Read(t, "../../../docs/reference/format.md")
+	page := markdown.Read(t, "../../../docs/spec/format.md")
 	_, page.Text, _ = strings.Cut(page.Text, "<!-- stored request -->")
 	text := page.Code("text")[0]
 	var want []byte
@@ -36,7 +36,7 @@ func TestEncodingMatchesTheDocs(t *testing.T) {
 		want = append(want, part...)
 	}
 	if !bytes.Equal(got, want) {
-		t.Errorf("the example of docs/reference/format.md is stored as\n%x, the page says\n%x", got, want)
+		t.Errorf("the example of docs/spec/format.md is stored as\n%x, the page says\n%x", got, want)
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package uplink has the two formats in which a record keeps its origin: the batch that carries it between
 // programs (docs/weida/protocol.md, "Record batches"), and the envelope in which a hub or a broker stores it
-// (docs/reference/format.md, "The forwarded record").
+// (docs/spec/format.md, "The forwarded record").
 package uplink
 
 import (

@@ -1,6 +1,6 @@
 // Package pasted translates the address of a destination, as its provider or another client writes it, into the
 // settings of a sink. It works on text only, and resolves no name. table.go has the schemes and the options; see also
-// docs/reference/urls.md.
+// docs/operations/environment.md.
 //
 // No result has weaker TLS than the address asks for. No note or error quotes a password or an option's value.
 package pasted

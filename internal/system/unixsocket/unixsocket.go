@@ -257,7 +257,7 @@ func Peer(nc *net.UnixConn) (Credentials, error) {
 const DaemonUIDVariable = "WEIR_DAEMON_UID"
 
 // CheckListener returns an error if the process listening at path belongs to an unexpected user.
-// The rule is in docs/reference/wire.md, "Who listens".
+// The rule is in docs/spec/wire.md, "Who listens".
 func CheckListener(nc *net.UnixConn, path string) error {
 	cred, err := Peer(nc)
 	if err != nil {

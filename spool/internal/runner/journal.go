@@ -13,7 +13,7 @@ import (
 	"github.com/weir-agent/weir/wab/vfs"
 )
 
-// The layout is in docs/reference/format.md, "The journal of calls".
+// The layout is in docs/spec/format.md, "The journal of calls".
 const (
 	journalFile    = "calls"
 	journalVersion = 1

@@ -83,7 +83,7 @@ def _listener(sock: socket.socket) -> int:
 
 
 def _check_listener(uid: int, path: str) -> None:
-    """Raise ConnectError unless uid is trusted. See docs/reference/wire.md, "Who listens"."""
+    """Raise ConnectError unless uid is trusted. See docs/spec/wire.md, "Who listens"."""
     if uid in (0, os.geteuid()) or str(uid) == os.environ.get("WEIR_DAEMON_UID"):
         return
     directory = os.path.realpath(os.path.dirname(path) or ".")

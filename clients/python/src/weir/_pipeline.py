@@ -66,7 +66,7 @@ class Pipeline:
 
     A record is queued until next_chunk returns it, and in flight after that. The pipeline holds up
     to max_records frames totaling max_bytes, or a single larger frame. See
-    docs/reference/wire.md, "What a producer does".
+    docs/spec/wire.md, "What a producer does".
 
     A record leaves the FIFO only for its callback, so that an exception cannot lose it. After an
     exception in next_chunk, received or lost, call lost.

@@ -162,7 +162,7 @@ def encode_frame(mtype: int, durability: int, payload: bytes) -> bytes:
 
 
 def decode_header(head: bytes, most: int = MAX_PAYLOAD_BYTES) -> Header:
-    """Decode a header, checking in the order of docs/reference/wire.md. most limits the payload size."""
+    """Decode a header, checking in the order of docs/spec/wire.md. most limits the payload size."""
     if len(head) < HEADER_BYTES:
         raise DecodeError("TruncatedFrame")
     magic, version, mtype, durability, flags, length = _HEADER.unpack_from(head)

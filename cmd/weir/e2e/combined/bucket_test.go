@@ -26,7 +26,7 @@ func (h *history) handsOff() bool {
 	return h.settings["site.handoff"] != ""
 }
 
-// deleteDisownedBacklogs does what docs/reference/handoff.md, "A disk that survives", asks of an operator before a
+// deleteDisownedBacklogs does what docs/operations/ephemeral-disks.md, "A disk that survives", asks of an operator before a
 // start on a directory that no longer accounts for its backlog.
 func (h *history) deleteDisownedBacklogs() {
 	if slices.Contains(oneOf("remove-sink", "reroute", "restore", "merge", "rescue"), h.kind.name) {

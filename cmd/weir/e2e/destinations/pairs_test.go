@@ -26,7 +26,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-var updatePairs = flag.Bool("update-pairs", false, "rewrite the table in docs/reference/pairs.md")
+var updatePairs = flag.Bool("update-pairs", false, "rewrite the table in docs/guides/routing.md")
 
 // pairEvent is what each source sends. Its owner is a customer or a pod.
 type pairEvent struct {
@@ -279,7 +279,7 @@ func (r *pairRig) run() (row string) {
 // TestEveryPair sends from every source to every sink, and asks the server what a user would ask: for the lines of
 // one pod, or the orders of one customer, between two times. The manual's table says which pairs must work.
 func TestEveryPair(t *testing.T) {
-	const page = "../../../../docs/reference/pairs.md"
+	const page = "../../../../docs/guides/routing.md"
 	manual, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
@@ -298,7 +298,7 @@ func TestEveryPair(t *testing.T) {
 			row := r.run() + "\n"
 			table += row
 			if !*updatePairs && !bytes.Contains(manual, []byte(row)) {
-				t.Errorf("docs/reference/pairs.md lacks this row; if it is right, pass -update-pairs:\n%s", row)
+				t.Errorf("docs/guides/routing.md lacks this row; if it is right, pass -update-pairs:\n%s", row)
 			}
 		})
 	}

@@ -225,7 +225,7 @@ func TestDaemonConformance(t *testing.T) {
 	}
 }
 
-// The frame in docs/reference/wire.md is what weir sends, byte for byte.
+// The frame in docs/spec/wire.md is what weir sends, byte for byte.
 func TestDocumentedFrame(t *testing.T) {
 	cmd := exec.Command(weirtest.Binary(t), "push", "--hex")
 	cmd.Stdin = strings.NewReader("hello")
@@ -233,12 +233,12 @@ func TestDocumentedFrame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../../docs/reference/wire.md")
+	page, err := os.ReadFile("../../../../docs/spec/wire.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), string(out)) {
-		t.Errorf("docs/reference/wire.md does not hold\n%s", out)
+		t.Errorf("docs/spec/wire.md does not hold\n%s", out)
 	}
 	const worked = "57 45 49 52 01 01 01 00  05 00 00 00 66 ad 7d 3c  68 65 6c 6c 6f 86 a6 10  36"
 	var digits []string

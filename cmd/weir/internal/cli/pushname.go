@@ -12,7 +12,7 @@ import (
 	weir "github.com/weir-agent/weir/clients/go"
 )
 
-// proof is the position that push --name stores with a record: docs/reference/format.md, "The position of a push".
+// proof is the position that push --name stores with a record: docs/spec/format.md, "The position of a push".
 type proof struct {
 	records uint64
 	refused uint64 // the name's count when the run began; it rises if weir lacks one of these records

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
-const outboxHead = `# Relays the rows of an outbox table. See docs/reference/outbox.md.
+const outboxHead = `# Relays the rows of an outbox table. See docs/sources/outbox.md.
 # To list every setting, run: weir config init
 
 [source.outbox]

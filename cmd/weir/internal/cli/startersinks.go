@@ -48,7 +48,7 @@ var sinkStarters = map[string]sinkStarter{
 `,
 	},
 	"postgres": {
-		purpose: "Inserts each JSON event as a row in PostgreSQL. See docs/sinks/postgres.md.",
+		purpose: "Inserts each JSON event as a row in PostgreSQL. See docs/sinks/sql.md.",
 		rest: starterPassword + `# The table must exist:
 #   CREATE TABLE weir_records (
 #     record_id text PRIMARY KEY,
@@ -61,7 +61,7 @@ payload_type = "jsonb"
 		todo: starterTable, needsLogin: starterLogin,
 	},
 	"mysql": {
-		purpose: "Inserts each JSON event as a row in MySQL or MariaDB. See docs/sinks/mysql.md.",
+		purpose: "Inserts each JSON event as a row in MySQL or MariaDB. See docs/sinks/sql.md.",
 		rest: starterPassword + `# The table must exist:
 #   CREATE TABLE weir_records (
 #     record_id varchar(71) CHARACTER SET ascii NOT NULL UNIQUE,
@@ -135,7 +135,7 @@ sink_timeout = "3m"
 `,
 	},
 	"weida": {
-		purpose: "Sends JSON events to a hub, or to a queue of a weida broker. See docs/sinks/weida.md.",
+		purpose: "Sends JSON events to a hub, or to a queue of a weida broker. See docs/sources/hub.md.",
 		rest:    starterJSON + starterOrder,
 		todo:    "then have the hub or broker authorize the fingerprint that weir status shows\n",
 	},

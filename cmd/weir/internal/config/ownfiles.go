@@ -11,7 +11,7 @@ import (
 	"github.com/weir-agent/weir/sources/weidasource"
 )
 
-// OwnFiles returns the files that weir creates (docs/reference/format.md).
+// OwnFiles returns the files that weir creates (docs/spec/format.md).
 func (c *Config) OwnFiles() ownfiles.Set {
 	own := ownfiles.Set{DataDir: c.WAB.Dir, Locked: []string{c.Socket.Path, c.Admin.Socket}}
 	own.Patterns = datadir.Patterns()

@@ -59,7 +59,7 @@ var Types = []Type{
 	},
 	{
 		Name: Outbox, Key: "url",
-		Help: "Relays the rows of an outbox table in PostgreSQL. See docs/reference/outbox.md.",
+		Help: "Relays the rows of an outbox table in PostgreSQL. See docs/sources/outbox.md.",
 		Driver: driver[outboxsource.Options]{
 			isOn: (*outboxsource.Options).On,
 			form: func(*outboxsource.Options) opening.Form { return opening.Forwarded },

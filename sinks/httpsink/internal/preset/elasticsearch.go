@@ -172,7 +172,7 @@ func (w *bulkWrite) resendRejected(out []sinks.Outcome) (resent bool) {
 		omitsTime := slices.Contains(w.forms[b.Records[i].ID].omitted, timestampField)
 		switch {
 		case isDelivered(o):
-			o.Reason = "the index rejected a document, so weir omitted or moved fields: see docs/receivers/elasticsearch.md"
+			o.Reason = "the index rejected a document, so weir omitted or moved fields: see docs/sinks/presets.md"
 		case isRejectedItem(o) && omitsTime && strings.Contains(o.Reason, "data stream"):
 			continue // the earlier reason names the record's real fault
 		}

@@ -16,7 +16,7 @@ var (
 )
 
 // Value is a field's JSON, and the text of the plain INSERT that must give the same row. They differ only as
-// docs/sinks/postgres.md, "Differences from a plain INSERT", says.
+// docs/sinks/sql.md, "Differences from a plain INSERT", says.
 type Value struct{ json, text string }
 
 // Generator draws a value, which may be invalid.

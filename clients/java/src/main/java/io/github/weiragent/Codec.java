@@ -15,7 +15,7 @@ import java.util.zip.CRC32;
 /**
  * Encodes and decodes weir wire v1, without I/O. A frame is a 16-byte header, the payload, and the
  * payload's CRC-32; integers are little-endian. Decoders run their checks in the order given in
- * docs/reference/wire.md, and validate each length against its limit and the available bytes before
+ * docs/spec/wire.md, and validate each length against its limit and the available bytes before
  * allocating.
  */
 @SuppressWarnings("ByteBufferBackingArray") // every buffer comes from allocate

@@ -10,7 +10,7 @@ import java.nio.file.attribute.UserPrincipal;
 import java.util.Set;
 import jdk.net.ExtendedSocketOptions;
 
-/** Verifies the user that listens on a socket. See docs/reference/wire.md, "Who listens". */
+/** Verifies the user that listens on a socket. See docs/spec/wire.md, "Who listens". */
 final class Listener {
 	private static final Path ROOT = Path.of("/");
 

@@ -50,7 +50,7 @@ public enum Reason {
 		return r == null ? String.format("0x%02X", number) : r.toString();
 	}
 
-	/** Returns the name that docs/reference/wire.md uses, like PayloadTooLarge. */
+	/** Returns the name that docs/spec/wire.md uses, like PayloadTooLarge. */
 	@Override
 	public String toString() {
 		return Verdict.wireName(name());

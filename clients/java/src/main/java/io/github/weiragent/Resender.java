@@ -2,7 +2,7 @@ package io.github.weiragent;
 
 /**
  * What a producer remembers from one connection to the next, to decide which records it sends again
- * and how. It belongs to the I/O thread. See docs/reference/wire.md, "What a producer does".
+ * and how. It belongs to the I/O thread. See docs/spec/wire.md, "What a producer does".
  */
 final class Resender {
 	private static final int BATCH_RECORDS = 512;

@@ -28,7 +28,7 @@ import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.TrustManagerFactory;
 
-/** TLS over a non-blocking socket (docs/reference/wire.md, "Over the network"). Not thread-safe. */
+/** TLS over a non-blocking socket (docs/spec/wire.md, "Over the network"). Not thread-safe. */
 final class Tls {
 	private static final int CONNECT_MILLIS = 10_000;
 	private static final char[] NO_PASSWORD = {};

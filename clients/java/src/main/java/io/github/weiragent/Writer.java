@@ -12,7 +12,7 @@ import java.util.Set;
 
 /**
  * Numbers the records of a producer or a log queue, whose outcomes arrive in order. It does no I/O
- * with the daemon, and is not thread-safe. See docs/reference/wire.md, "Numbered pushes".
+ * with the daemon, and is not thread-safe. See docs/spec/wire.md, "Numbered pushes".
  */
 final class Writer {
 	// System.err may be redirected to the logger.
