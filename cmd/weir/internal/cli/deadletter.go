@@ -184,7 +184,8 @@ type payloadForm struct {
 func payloadFlags(cmd *cobra.Command) *payloadForm {
 	var form payloadForm
 	cmd.Flags().BoolVar(&form.base64, "base64", false, `in JSON, put base64 in "payload" too, instead of the text`)
-	cmd.Flags().BoolVar(&form.once, "one-payload", false, `in JSON, leave out "payload_base64" and "body" if they repeat "payload"`)
+	cmd.Flags().BoolVar(&form.once, "one-payload", false,
+		`in JSON, leave out "payload_base64" and "body" if they repeat "payload"`)
 	return &form
 }
 
@@ -316,7 +317,8 @@ func (l *letters) showEvent(out io.Writer, event string, form payloadForm, missi
 
 // printLetter prints a letter as JSON. If the payload is a stored HTTP request, it is also shown
 // decoded.
-func (l *letters) printLetter(out io.Writer, store admin.LetterStore, letter deadletter.Letter, form payloadForm) error {
+func (l *letters) printLetter(out io.Writer, store admin.LetterStore, letter deadletter.Letter, form payloadForm,
+) error {
 	text, err := l.letterJSON(store, letter, form)
 	if err != nil {
 		return err

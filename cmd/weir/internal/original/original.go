@@ -170,7 +170,8 @@ func readableBody(restored record.Record) []byte {
 			return items
 		}
 	}
-	body, _ := storedhttp.ReadBody(restored.Payload, header.Get("Content-Encoding"), record.MaxBytes, storedhttp.Unlimited)
+	encoding := header.Get("Content-Encoding")
+	body, _ := storedhttp.ReadBody(restored.Payload, encoding, record.MaxBytes, storedhttp.Unlimited)
 	return body
 }
 
