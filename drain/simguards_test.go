@@ -130,8 +130,10 @@ func TestAnOutageKeepsOneOversizedRecordInMemory(t *testing.T) {
 
 func TestAnOutageKeepsFewLargeRecordsOfDifferentKeysInMemory(t *testing.T) {
 	deterministically(t, func(t *testing.T) {
-		c := simConfig{shards: 1, opts: drain.Options{BatchBytes: 1 << 20, OrderKey: "{id}"}}
-		s := startSim(t, 1, c, &simEndpoint{latency: 30 * ms, outage: &sim500})
+		c := simConfig{shards: 1, opts: drain.Options{BatchBytes: 1 << 20}}
+		e := &simEndpoint{latency: 30 * ms, outage: &sim500}
+		withKeys(&c, e, func(n int) int { return n + 1 })
+		s := startSim(t, 1, c, e)
 		s.push(0, strings.Repeat("x", 8<<20), make([]*simAnswer, 10)...)
 		s.wait(20 * time.Second)
 		if n := s.drain.Stats().Shards[0].InFlightRecords; n > 5 {
