@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -141,6 +142,24 @@ func TestAPrivateAuthorityIsTrustedOnlyIfItIsNamed(t *testing.T) {
 		_, err := b.List(t.Context(), "", "")
 		if isNamed := c.caFile+c.bundle != ""; isNamed != (err == nil) {
 			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestTheAuthoritiesCanBeRotated(t *testing.T) {
+	server := httptest.NewUnstartedServer(quirk(wantsAChecksum).handler(t))
+	server.Config.ErrorLog = log.New(io.Discard, "", 0)
+	server.StartTLS()
+	defer server.Close()
+	right := server.Certificate().Raw
+	wrong := slices.Clone(right)
+	wrong[bytes.Index(right, server.Certificate().RawSubjectPublicKeyInfo)+100]++ // in the key
+	file := sinktest.File(t, "")
+	b := open(t, Options{Bucket: memorys3.Bucket, Endpoint: server.URL, CAFile: file})
+	for i, authority := range [][]byte{wrong, right, wrong, right} {
+		sinktest.WriteFile(t, file, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority})))
+		if _, err := b.List(t.Context(), "", ""); bytes.Equal(authority, right) != (err == nil) {
+			t.Errorf("with file %d: %v", i, err)
 		}
 	}
 }

@@ -4,10 +4,10 @@ package s3bucket
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -54,6 +54,7 @@ var (
 type bucket struct {
 	opts  Options
 	conns *setup.Conns
+	trust *secret.Live[*tls.Config]
 
 	// wantsBareTags is set once the server has accepted an ETag only without its quotes, as Ceph does.
 	wantsBareTags atomic.Bool
@@ -63,12 +64,14 @@ type bucket struct {
 	mu sync.Mutex
 	// current is nil if the next request must read the AWS configuration.
 	current *s3client.Client
+	// authorities are those of Options.CAFile with which current was made.
+	authorities *x509.CertPool
 }
 
 // New returns a bucket, and a function that closes its connections. It does no I/O, so that neither the server nor the
 // credentials can delay or prevent a start.
 func New(o Options) (_ handoff.Bucket, release func(), _ error) {
-	b := &bucket{opts: o, conns: setup.NewConns(connectTimeout)}
+	b := &bucket{opts: o, conns: setup.NewConns(connectTimeout), trust: secret.TLS{CAFile: o.CAFile}.Follow()}
 	return b, b.conns.Close, nil
 }
 
@@ -96,7 +99,7 @@ func (b *bucket) callOnce(ctx context.Context, request func(*s3.Client) error) e
 		return nil
 	}
 	if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err); isUntrusted {
-		b.forget(c) // The file of the authorities may have changed.
+		b.forget(c) // The file that AWS_CA_BUNDLE names may have changed.
 	}
 	failed := explain(err, c.Region, credentials)
 	isRefused := failed.status == http.StatusForbidden || failed.status == http.StatusBadRequest
@@ -106,20 +109,25 @@ func (b *bucket) callOnce(ctx context.Context, request func(*s3.Client) error) e
 	return failed
 }
 
+// client follows a change of Options.CAFile. While that file is invalid, the last valid one applies.
 func (b *bucket) client(ctx context.Context) (*s3client.Client, error) {
+	trust, err := b.trust.Get()
+	if trust == nil {
+		return nil, fmt.Errorf("handoff.%w", err)
+	}
 	b.mu.Lock()
 	current := b.current
+	isOutdated := !trust.RootCAs.Equal(b.authorities)
 	b.mu.Unlock()
-	if current != nil {
+	if current != nil && !isOutdated {
 		return current, nil
 	}
-	trust, err := secret.TLS{CAFile: b.opts.CAFile}.Config()
-	if err != nil {
-		return nil, fmt.Errorf("handoff.%w", err)
+	if current != nil {
+		b.forget(current)
 	}
 	fresh, err := s3client.New(ctx, s3client.Options{
 		Endpoint: b.opts.Endpoint, Region: b.opts.Region, PathStyle: b.opts.PathStyle,
-		Dial: b.conns.Dial, TLS: trust, HandshakeTimeout: connectTimeout, MaxResponseBytes: maxResponseBytes,
+		Dial: b.conns.Dial, TLS: trust.Clone(), HandshakeTimeout: connectTimeout, MaxResponseBytes: maxResponseBytes,
 	})
 	if errors.Is(err, s3client.ErrNoRegion) {
 		return nil, errors.New("no region: add ?region=NAME to handoff.url, or set AWS_REGION")
@@ -129,7 +137,10 @@ func (b *bucket) client(ctx context.Context) (*s3client.Client, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.current = cmp.Or(b.current, &fresh)
+	if b.current == nil {
+		b.current = &fresh
+		b.authorities = trust.RootCAs
+	}
 	return b.current, nil
 }
 

@@ -15,7 +15,8 @@ import (
 	"github.com/weir-agent/weir/internal/setting/secret"
 )
 
-// SecretFiles returns the secrets and certificates that the sources and sinks reread while weir runs.
+// SecretFiles returns the secrets and certificates that the sources, the sinks and the hand-off reread
+// while weir runs.
 func (c *Config) SecretFiles() (all []secretwatch.Secret) {
 	for i, s := range c.AllSinks() {
 		tokenIsHeader := s.Type == "http" || s.Type == "otlp"
@@ -36,6 +37,9 @@ func (c *Config) SecretFiles() (all []secretwatch.Secret) {
 	}
 	if c.TLS.Listen != "" {
 		all = append(all, secretsOfSource(intake.TLS, "listener.tls", c.TLS.Declare)...)
+	}
+	if c.Handoff.IsOn() {
+		all = append(all, secretsOf("handoff", c.Handoff.declare, false, signing.ForSource)...)
 	}
 	return all
 }

@@ -152,6 +152,8 @@ func TestEverySecretCanBeRotated(t *testing.T) {
 		})
 		// No server receives the secret key in this URL. The sink reads it as it reads secret_key_file.
 		rotated = rotated || v.Key == "sink.s3.url_file"
+		// The bucket is no sink: see TestTheAuthoritiesCanBeRotated in engine/handoff/s3bucket.
+		rotated = rotated || v.Key == "handoff.ca_file"
 		// A sender does not present this one: see TestSecretsRotateWithoutAReload.
 		rotated = rotated || v.Key == "source.http.signing_secret_file"
 		rotated = rotated || v.Key == "sink.http.signing_secret_file" // no server receives it; see webhooks_test.go
