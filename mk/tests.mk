@@ -40,7 +40,7 @@ export TEST_RESULTS := $(CURDIR)/$(BIN)/_test/results
 report = $(GO) tool gotestsum --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped \
 	--jsonfile "$(TEST_RESULTS)/$(1).json" $(2) --raw-command --
 TIERS := $(GO) run ./internal/test/cmd/tiers
-PROMISES := -table docs/development/testing.md
+PROMISES := -table internal/test/README.md
 export GORACE ?= atexit_sleep_ms=0
 # A broker that is starved of CPU for seconds is presumed dead, so tests beside it yield to it.
 BEHIND := nice -n 19

@@ -88,6 +88,32 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// Messages, help texts, alerts and comments name pages of the manual, and no page forwards to another.
+func TestEachPageThatTheCodeNamesExists(t *testing.T) {
+	isCode := func(path string) bool {
+		isMadeUp := strings.HasSuffix(path, "_test.go") || strings.Contains(path, "/testdata/")
+		return !isMadeUp && slices.Contains([]string{".go", ".js", ".html", ".py", ".ts", ".rs", ".java", ".c", ".h", ".yml", ".mk"},
+			filepath.Ext(path))
+	}
+	page := regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	n := 0
+	for _, file := range allFiles(t, isCode) {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range page.FindAllStringSubmatch(string(content), -1) {
+			n++
+			if err := checkTarget(root+m[1], m[2]); err != nil {
+				t.Errorf("%s names %s: %v", strings.TrimPrefix(file, root), m[0], err)
+			}
+		}
+	}
+	if n < 100 {
+		t.Errorf("only %d paths were found", n)
+	}
+}
+
 // Users copy the examples and manifests, and follow the paths in their comments.
 func TestPathsInExamplesAndManifests(t *testing.T) {
 	isCopied := func(path string) bool {

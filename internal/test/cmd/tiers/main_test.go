@@ -117,7 +117,7 @@ func TestAnUnclearRowIsRefused(t *testing.T) {
 // This reports a renamed or moved test in make test, long before the last step of CI would.
 func TestThePromisedTestsExist(t *testing.T) {
 	t.Chdir(top)
-	promised, err := readTable("docs/development/testing.md")
+	promised, err := readTable("internal/test/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
