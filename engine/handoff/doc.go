@@ -1,5 +1,5 @@
 // Package handoff copies the records that wait for a sink to a bucket, and delivers those that other weirs have left
-// there. docs/operations/ephemeral-disks.md has the guarantee, the format and the limits.
+// there. docs/operations/ephemeral-disks.md has the guarantee and the limits, and docs/spec/format.md the format.
 //
 // This package is not promised to other programs: see docs/reference/compatibility.md.
 //
@@ -18,7 +18,8 @@
 // # The order
 //
 // A shard's new objects are uploaded one after another; see copier.prepareUploads. The bucket so has the oldest of the
-// waiting records, without a gap, and whoever delivers them in the order of the names overtakes none.
+// waiting records, without a gap, and whoever delivers them in the order of the names overtakes none. Only a record
+// that weir cannot read from its own disk is passed over, so that it does not keep the others from being saved.
 //
 // # The parts
 //
@@ -38,6 +39,23 @@
 //	adopted          free      only objects are left that the adopter cannot read
 //	adopted          free      it makes no progress, or the adopter's sink has another destination now
 //	free, adopted    owned     the owner returns and overwrites the lease; the adopter then withdraws its copies
+//
+// Adopting does not move a backlog. The adopter stores disposable copies in its WAL, under the source handoff:SINK, and
+// deletes an object once its records are finished. If its disk damages a copy, it reads the object again.
+//
+// # The requests
+//
+// Each sink makes up to 16 parallel requests for copying, and 16 for adopting. A request has 10 s, plus 1 s for each
+// 32 KiB of its object. A slow upload then continues beside a second request. A stop lists this weir's objects, and
+// copies again what has vanished. An object counts as damaged only after two reads, of which the second has the listed
+// size.
+//
+// # Servers
+//
+// weir takes 412, 409 and 404 for a failed condition, follows continuation tokens, and does not rely on a listing's
+// order. Each upload has Content-MD5, which Object Lock demands, or a CRC-32 in a directory bucket. weir follows the
+// server's clock. It copes with a server that lists no ETags, that keeps listing empty folders, or that wants If-Match
+// without quotes, as Ceph and DigitalOcean Spaces are reported to.
 //
 // # Where to look
 //

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-agent/weir/engine/tracking"
 )
 
-// This file has the marks by which an object says that a record is dead or parked (docs/operations/ephemeral-disks.md, "The
+// This file has the marks by which an object says that a record is dead or parked (docs/spec/format.md, "The
 // object format"). A letter that only waits for other records has no mark, because the order of the log restores that.
 
 // letterMarks has the marks of an object, by the indexes of their records. Their fate is Parked or Rejected.

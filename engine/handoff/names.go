@@ -12,7 +12,7 @@ import (
 	"github.com/weir-agent/weir/wab"
 )
 
-// This file has the names in the bucket (docs/operations/ephemeral-disks.md, "The layout").
+// This file has the names in the bucket (docs/spec/format.md, "The layout").
 
 const leaseSuffix = ".lease"
 

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-agent/weir/internal/storage/segment"
 )
 
-// This file has the format of an object (docs/operations/ephemeral-disks.md, "The object format").
+// This file has the format of an object (docs/spec/format.md, "The object format").
 
 const (
 	magic   = "weirhand"
