@@ -3,6 +3,7 @@
 package outbox
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -29,6 +30,35 @@ func TestRowsAreRoutedByTheirColumns(t *testing.T) {
 			s.wantText(accepted[0].Body, `{"type":"order.paid","data":{`)
 			a.run("drain", "wait", "--strict")
 			s.wantEqual("filtered", a.status().Sinks[0].Balance.Filtered, 20)
+		},
+		"a shop has rows, pushes and three sinks, through an outage and a kill": func(s *site) {
+			s.sql("CREATE TABLE warehouse (record_id text PRIMARY KEY, payload jsonb); GRANT ALL ON warehouse TO relay")
+			s.insert(900, "e", "i % 3")
+			s.sql("UPDATE outbox SET type = (ARRAY['order.paid', 'user.created', 'health.ping'])[aggregate::int + 1]")
+			with := s.routed("only = ['{header.type}=order.*', '{.type}=order.*']", "")
+			with.Sinks += "\n" + strings.Replace(s.app.PostgresSink("table = 'warehouse'"), "\n",
+				"\nexcept = ['{header.type}=health.*', '{.type}=health.*']\n", 1)
+			with.Source = brief.Source
+			s.endpoint.AnswerAll(http.StatusServiceUnavailable)
+			a := s.start(with)
+			pushes := `{"e":"pushed","type":"order.paid"}` + "\n" + `{"type":"user.created"}` + "\n" + `{"type":"health.ping"}`
+			_, err := a.Run([]byte(pushes), "push")
+			s.must(err)
+			s.awaitRequest()
+			a.Kill()
+
+			s.endpoint.AnswerAll(http.StatusOK)
+			with.Data = a.Data
+			a = s.start(with)
+			s.awaitRows(0)
+			a.run("drain", "wait", "--strict")
+			accepted := s.endpoint.Accepted()
+			s.wantEqual("ids at the endpoint", len(distinctIDs(accepted)), 301)
+			if slices.ContainsFunc(accepted, func(r request) bool { return r.Aggregate != 0 }) {
+				s.Error("the endpoint has an event that is not an order's")
+			}
+			s.wantEqual("rows by aggregate", s.sql(`SELECT concat(payload->>'a', ':', count(*)) FROM warehouse
+				GROUP BY payload->>'a' ORDER BY payload->>'a'`), "[0:300 1:300 :2]")
 		},
 		"a rule on a column that does not exist takes no row": func(s *site) {
 			s.insert(3, "e", "i")
