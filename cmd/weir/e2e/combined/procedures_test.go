@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// rotateKey follows docs/operations/runbook.md, "Rotating the key". weir must refuse to retire a key too early.
+// rotateKey follows docs/operations/runbook.md, "Rotate the encryption key". weir must refuse to retire a key too early.
 func (h *history) rotateKey(_ *destination, variant int) {
 	if h.settings["site.encrypted"] == "" {
 		return

@@ -201,7 +201,7 @@ var procedures = map[string]func(s *site){
 		s.sinks = configured
 		s.restart()
 	},
-	"Rotating the key": func(s *site) {
+	"Rotate the encryption key": func(s *site) {
 		s.keys = []string{newKey}
 		s.write()
 		s.expect(false, "reload", "would strand", "weir key list")

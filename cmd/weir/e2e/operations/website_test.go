@@ -12,9 +12,9 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// The manual's website builds without a warning, finds a section by its words, and loads nothing from another host.
-func TestTheWebsiteFindsAPage(t *testing.T) {
-	chromium := browser(t)
+// serveWebsite builds the manual's website, which fails for a warning, and serves it.
+func serveWebsite(t *testing.T) *httptest.Server {
+	t.Helper()
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), "../../../../site/build", dir).CombinedOutput(); err != nil {
 		t.Fatalf("site/build: %v\n%s", err, out)
@@ -26,6 +26,13 @@ func TestTheWebsiteFindsAPage(t *testing.T) {
 		files.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
+	return server
+}
+
+// The manual's website builds without a warning, finds a section by its words, and loads nothing from another host.
+func TestTheWebsiteFindsAPage(t *testing.T) {
+	chromium := browser(t)
+	server := serveWebsite(t)
 	v := view{t: t, ctx: chromium, log: &strings.Builder{}}
 	wantNothingBlocked := func() {
 		t.Helper()
