@@ -3,7 +3,7 @@
 BENCHMARKED = $(sort $(dir $(shell grep -rl --include='*_test.go' '^func Benchmark' .)))
 
 ##@ Benchmarks
-.PHONY: measure measure-weida compare agents recover-bench bench-smoke
+.PHONY: measure measure-weida compare agents days recover-bench bench-smoke
 
 # The commands follow the sections of each page.
 measure measure-weida: export GOFLAGS := $(FAST_GOFLAGS)
@@ -44,6 +44,11 @@ compare: build $(BIN)/bolt-bench ## benchmark weir against Redis, NATS, beanstal
 agents: build $(BIN)/collector-bench ## benchmark weir from a file and OTLP to a receiver, against the Collector and rsyslog (ARGS="--part quiet" adds flags)
 	.ci/install peers
 	$(BIN)/weir-bench agents $(ARGS)
+
+days: build ## compare the last release with this build through deployments, outages, crashes and upgrades (needs PostgreSQL)
+	rm -rf $(BIN)/release && mkdir $(BIN)/release && git archive $(LAST_RELEASE) | tar -x -C $(BIN)/release
+	$(GO) build -C $(BIN)/release -buildvcs=false -o $(abspath $(BIN))/weir-$(LAST_RELEASE) ./cmd/weir && rm -r $(BIN)/release
+	$(BIN)/weir-bench days --other $(BIN)/weir-$(LAST_RELEASE) $(ARGS)
 
 recover-bench: ## measure the time and memory to open 10 GiB and 100,000 segments (needs 12 GiB of temporary space)
 	$(GO) test -count=1 -timeout 0 -run '^$$' -bench Recover -benchtime 1x ./wab

@@ -34,7 +34,7 @@ type App struct {
 // NewApp creates a database. options are those of CREATE DATABASE, and weir is the binary. The caller must close the
 // result, also after an error.
 func (c *Cluster) NewApp(ctx context.Context, weir, database, options string) (a *App, err error) {
-	a = &App{Cluster: c, Database: database, Endpoint: newEndpoint(), weir: weir}
+	a = &App{Cluster: c, Database: database, Endpoint: NewEndpoint(), weir: weir}
 	a.dir, err = os.MkdirTemp("", "weir")
 	if err != nil {
 		return a, err

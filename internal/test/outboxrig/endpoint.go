@@ -34,7 +34,8 @@ type Endpoint struct {
 	forgetsBodies bool
 }
 
-func newEndpoint() *Endpoint {
+// NewEndpoint starts an endpoint that accepts everything.
+func NewEndpoint() *Endpoint {
 	e := &Endpoint{}
 	e.AnswerAll(http.StatusOK)
 	e.Server = httptest.NewServer(http.HandlerFunc(e.serve))

@@ -144,6 +144,7 @@ func newRoot(out io.Writer) *cobra.Command {
 		newTrouble(out),
 		newQuota(out), newOrder(out),
 		newOutbox(out),
+		newDays(out),
 		newAgentsFloor(),
 		newSyscalls(out),
 		newWeida(out),
