@@ -10,7 +10,13 @@ import (
 )
 
 // A displaced edge returns to a receiver that ranks above its home, the target. It questions first the target, which
-// delays no record, and then the home. docs/sources/hub.md, "Returning to the preferred hub", has the states.
+// delays no record, and then the home. docs/sources/hub.md, "Returning to the preferred hub", has the guarantee.
+//
+//	state      the edge                                         next state
+//	displaced  sends to its home, and checks the target         checking, once the target has passed its probation
+//	checking   asks if the target has room, and has delivered   leaving, or displaced without a yes in time
+//	leaving    sends nothing home, and asks if that delivered   returned, or displaced without a yes in time
+//	returned   sends to the target, which is now its home       displaced, if that hub fails
 //
 // A return keeps the order, because the home gets no request from before its question until the edge has moved. Its yes
 // therefore covers every record that it will ever deliver for this edge.

@@ -26,7 +26,6 @@ import (
 	"github.com/weir-agent/weir/internal/test/receivertest"
 	"github.com/weir-agent/weir/internal/test/testaddr"
 	"github.com/weir-agent/weir/internal/test/testtier"
-	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
 const root = "../../../../"
@@ -171,10 +170,6 @@ func needs(t *testing.T, file, bin string) (env []string) {
 			continue
 		}
 		if program == webFrameworks { // it depends on the variant, so runDocuments provides it
-			continue
-		}
-		if program == "otelcol" {
-			install(t, sinktest.Program(t, "otlp-collector", "make receivers-servers"), bin+"/otelcol")
 			continue
 		}
 		weirtest.Tool(t, program, "or go install: "+filepath.Base(file)+" says how")
