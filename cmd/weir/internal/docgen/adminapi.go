@@ -43,7 +43,7 @@ var routes = []route{
 	{"POST /api/v1/handoff/list", "", "Lists the hand-off's bucket soon. The status is `busy` until then.", "drain wait"},
 	{
 		"POST /api/v1/outbox/rest", "a JSON body with each source's `mark` from the previous response",
-		"Counts the [outbox rows](outbox.md#waiting-for-rows) that were committed before the first request, as JSON.",
+		"Counts the [outbox rows](../sources/outbox.md#waiting-for-rows) that were committed before the first request, as JSON.",
 		"drain wait",
 	},
 	{"POST /api/v1/acknowledge", "", "Clears the reported losses.", "acknowledge"},
