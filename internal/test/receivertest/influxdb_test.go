@@ -63,7 +63,7 @@ func TestInfluxDBGetsFreshPointsBehindExpiredOnes(t *testing.T) {
 	r := InfluxDB(t)
 	r.request("POST", "/query?q=ALTER+RETENTION+POLICY+autogen+ON+records+DURATION+1d+SHARD+DURATION+1h", "")
 	r.Stop()
-	d := startWeir(t, documented(t, "influxdb"), r.Address)
+	d := startWeir(t, documented(t, "InfluxDB"), r.Address)
 	p := weir.NewProducer(weir.ProducerOptions{Path: d.Socket})
 	old := time.Now().Add(-48 * time.Hour).UnixNano()
 	for n := range expired {

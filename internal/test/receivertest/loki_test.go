@@ -102,7 +102,7 @@ func TestLokiStoresTheBacklogOfADayInOneStream(t *testing.T) {
 	testtier.Extended(t)
 	t.Parallel()
 	loki := startWindowedLoki(t, true)
-	d := startWeir(t, documented(t, "loki")+"time_field = '{.at}'", loki.Listener.Addr().String())
+	d := startWeir(t, documented(t, "Loki")+"time_field = '{.at}'", loki.Listener.Addr().String())
 	p := weir.NewProducer(weir.ProducerOptions{Path: d.Socket})
 	const lines = 10_000
 	for n, line := range linesOfADay(lines) {

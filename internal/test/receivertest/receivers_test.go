@@ -13,20 +13,20 @@ import (
 )
 
 var receivers = []struct {
-	name  string
-	page  string // the page of docs/receivers that has its configuration
-	start func(testing.TB) *Receiver
+	name    string
+	section string // the section of docs/sinks/presets.md that has its configuration
+	start   func(testing.TB) *Receiver
 }{
-	{"OpenSearch", "elasticsearch", OpenSearch},
-	{"VictoriaLogs", "victorialogs", VictoriaLogs},
-	{"OpenTelemetry Collector", "opentelemetry", Collector},
-	{"ClickHouse", "clickhouse", ClickHouse},
-	{"InfluxDB", "influxdb", InfluxDB},
-	{"nginx", "nginx", Nginx},
-	{"Flask", "application", Flask},
-	{"Loki", "loki", Loki},
-	{"Splunk", "splunk", Splunk},
-	{"Datadog", "datadog", Datadog},
+	{"OpenSearch", "Elasticsearch and OpenSearch", OpenSearch},
+	{"VictoriaLogs", "VictoriaLogs", VictoriaLogs},
+	{"OpenTelemetry Collector", "OpenTelemetry Collector", Collector},
+	{"ClickHouse", "ClickHouse over HTTP", ClickHouse},
+	{"InfluxDB", "InfluxDB", InfluxDB},
+	{"nginx", "nginx with WebDAV", Nginx},
+	{"Flask", "A web application", Flask},
+	{"Loki", "Loki", Loki},
+	{"Splunk", "Splunk", Splunk},
+	{"Datadog", "Datadog", Datadog},
 }
 
 // scenarios lists the faults applied to a receiver while weir gets records at a constant rate.
@@ -80,7 +80,7 @@ func TestNothingIsLostAtReceivers(t *testing.T) {
 	for _, receiver := range receivers {
 		t.Run(receiver.name, func(t *testing.T) {
 			t.Parallel()
-			config := documented(t, receiver.page)
+			config := documented(t, receiver.section)
 			// The scenarios share a server: some take longer to start than a scenario does.
 			r := receiver.start(t)
 			for i, s := range scenarios {

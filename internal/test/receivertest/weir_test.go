@@ -37,10 +37,10 @@ type sample struct {
 	delivered int64
 }
 
-// documented returns the first configuration on a page of docs/receivers.
-func documented(t *testing.T, page string) string {
+// documented returns the first configuration in a section of docs/sinks/presets.md.
+func documented(t *testing.T, section string) string {
 	t.Helper()
-	return markdown.Read(t, "../../../docs/receivers/"+page+".md").Code("toml")[0]
+	return markdown.Read(t, "../../../docs/sinks/presets.md").Section(section).Code("toml")[0]
 }
 
 // anyAddress matches the example address in a documented configuration.

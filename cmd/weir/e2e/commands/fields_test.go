@@ -36,10 +36,10 @@ func TestAFieldThatNeverMatchesIsNamed(t *testing.T) {
 
 func TestTheLogStoreExamplesNameTheFileAndHost(t *testing.T) {
 	host, _ := os.Hostname()
-	for _, store := range []string{"loki", "victorialogs", "elasticsearch", "datadog", "splunk"} {
+	for _, store := range []string{"Loki", "VictoriaLogs", "Elasticsearch and OpenSearch", "Datadog", "Splunk"} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
-			example := markdown.Read(t, "../../../../docs/receivers/"+store+".md").Code("toml")[0]
+			example := markdown.Read(t, "../../../../docs/sinks/presets.md").Section(store).Code("toml")[0]
 			example = regexp.MustCompile(`http://[\d.:]+`).ReplaceAllString(example, "URL")
 			a, path := newOwnAPI(t), filepath.Join(t.TempDir(), "app.log")
 			weirtest.WriteFile(t, path, `{"text":"paid","file":"main.go"}`+"\n")

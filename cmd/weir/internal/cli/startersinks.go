@@ -22,7 +22,7 @@ ordered_batches = true
 // presetStarter returns the starter for a preset of the HTTP sink.
 func presetStarter(preset string) sinkStarter {
 	return sinkStarter{
-		purpose: "Delivers events with the preset " + preset + ". See docs/receivers/" + preset + ".md.",
+		purpose: "Delivers events with the preset " + preset + ". See docs/sinks/presets.md.",
 		rest: `# A file with a token or an API key, if the server needs one.
 #token_file = "token"
 `,

@@ -34,7 +34,7 @@ func (p plain) Deliver(ctx context.Context, s Sender, b sinks.Batch) []sinks.Out
 // suggestion names the preset for a URL that looks like that of its server, or returns "".
 func (s *Settings) suggestion() string {
 	use := func(preset, why string) string {
-		return why + `: set preset = "` + preset + `" (docs/receivers)`
+		return why + `: set preset = "` + preset + `" (docs/sinks/presets.md)`
 	}
 	switch server := knownserver.Preset(s.URL); {
 	case s.Format == formatRequest:

@@ -1,5 +1,5 @@
 // Package preset adapts the HTTP sink to particular servers. A preset completes the sink's settings, declares its
-// server's Traits, and delivers a batch through a Sender. docs/receivers has a section for each.
+// server's Traits, and delivers a batch through a Sender. docs/sinks/presets.md has a section for each.
 //
 // # Where to look
 //
