@@ -19,6 +19,11 @@
 // records first uses up its order.Patience. While a lane keeps failing, it also watches the end of the log, and
 // probes a record that arrives.
 //
+// A failing record is resent at most four times a second after its first retries, and one that hangs at intervals of
+// at least four timeouts. After a timeout, the retry can wait as long again, because the endpoint may still be working.
+// Records that always get 429 or 503 look like an exhausted quota. The lane then probes the newest record occasionally,
+// unless the endpoint sends Retry-After or has repeatedly accepted records that it had refused.
+//
 // # State
 //
 // A Lane has a failure classifier, a backoff, its next probe, a watch for new records, and its Stall. Only its own

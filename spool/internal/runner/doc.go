@@ -27,6 +27,12 @@
 // A record during whose lone call the process has died is a killer. While there is one, every suspect is called alone,
 // and is parked first for a time that grows with the number of killers. Each death begins all delays again.
 //
+// The shared delay ends at 30 minutes, or 11 for a suspect that is no killer. Records without a count do not wait,
+// unless they have the order key of a parked record.
+//
+// Kills with another cause, such as a liveness probe during an outage, do not make the counts grow without end: a count
+// grows only if the program has outlived the record's delay. Delivery resumes within about a minute of the last kill.
+//
 // A death never makes a dead letter, because a program that is often killed looks the same. With a concurrency of
 // 1, parking would change the order, so all calls pause instead; see pause.go.
 package runner

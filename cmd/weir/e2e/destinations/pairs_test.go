@@ -26,7 +26,7 @@ import (
 	"github.com/weir-agent/weir/sinks/sinktest"
 )
 
-var updatePairs = flag.Bool("update-pairs", false, "rewrite the table in docs/guides/routing.md")
+var updatePairs = flag.Bool("update-pairs", false, "rewrite the table in testdata/pairs.txt")
 
 // pairEvent is what each source sends. Its owner is a customer or a pod.
 type pairEvent struct {
@@ -277,10 +277,12 @@ func (r *pairRig) run() (row string) {
 }
 
 // TestEveryPair sends from every source to every sink, and asks the server what a user would ask: for the lines of
-// one pod, or the orders of one customer, between two times. The manual's table says which pairs must work.
+// one pod, or the orders of one customer, between two times. testdata/pairs.txt says which pairs must work, and
+// docs/guides/routing.md lists the refusals among them. The column "found by" says what the question can select by.
+// OpenSearch stands in for Elasticsearch, MariaDB for MySQL, and VictoriaLogs for Loki, Datadog and Splunk.
 func TestEveryPair(t *testing.T) {
-	const page = "../../../../docs/guides/routing.md"
-	manual, err := os.ReadFile(page)
+	const file = "testdata/pairs.txt"
+	promised, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -297,12 +299,12 @@ func TestEveryPair(t *testing.T) {
 			r := &pairRig{T: t, sink: sink, dir: t.TempDir(), addresses: map[string]string{}, db: db}
 			row := r.run() + "\n"
 			table += row
-			if !*updatePairs && !bytes.Contains(manual, []byte(row)) {
-				t.Errorf("docs/guides/routing.md lacks this row; if it is right, pass -update-pairs:\n%s", row)
+			if !*updatePairs && !bytes.Contains(promised, []byte(row)) {
+				t.Errorf("%s lacks this row; if it is right, pass -update-pairs and check the manual:\n%s", file, row)
 			}
 		})
 	}
 	if *updatePairs && !t.Failed() {
-		weirtest.WriteFile(t, page, regexp.MustCompile(`\| sink \| found by (.+\n)+`).ReplaceAllLiteralString(string(manual), table))
+		weirtest.WriteFile(t, file, table)
 	}
 }
