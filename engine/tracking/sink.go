@@ -31,6 +31,7 @@ type Sink struct {
 	hasNewlyWithdrawn bool
 	lostLetters       int64     // deadletter.Stats.Lost at the last call
 	failingSince      time.Time // see Progress
+	sending           int       // likewise
 	accepts           int64     // likewise
 }
 
@@ -202,12 +203,14 @@ func (s *Sink) startCall(records []record.Record) (copies []sent, unregistered <
 	for _, c := range copies {
 		c.term.source.callStartedLocked()
 	}
+	s.sending += len(copies)
 	return copies, nil, true
 }
 
 func (s *Sink) endCall(copies []sent, outcomes []sinks.Outcome) {
 	s.tracker.mu.Lock()
 	defer s.tracker.mu.Unlock()
+	s.sending -= len(copies)
 	hasAccepted := false
 	var failure *Past
 	for _, c := range copies {

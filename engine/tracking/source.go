@@ -70,6 +70,8 @@ type Progress struct {
 	Name string
 	// Open and Held count the copies of the present term that the sink lacks, except its dead letters.
 	Open, Held int
+	// Sending counts the copies of any source and term that are in calls to the sink.
+	Sending int
 	// Accepts counts the calls since the start in which the sink has accepted a copy.
 	Accepts int64
 	// FailingSince is when a call with copies first failed after the last one that was accepted, or zero.
@@ -82,7 +84,7 @@ func (s *Source) Progress() []Progress {
 	defer s.mu.Unlock()
 	all := make([]Progress, len(s.sinks))
 	for i, sink := range s.sinks {
-		all[i] = Progress{Name: sink.name, Accepts: sink.accepts, FailingSince: sink.failingSince}
+		all[i] = Progress{Name: sink.name, Sending: sink.sending, Accepts: sink.accepts, FailingSince: sink.failingSince}
 		if s.lastingLocked() == nil {
 			continue
 		}

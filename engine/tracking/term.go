@@ -132,6 +132,8 @@ func (t *Term) registerLocked(c *tracked) {
 	for i, sink := range t.source.sinks {
 		if c.bySink[i].isConfirmed {
 			sink.withdrawn[c.id] = c.at
+		} else if t.err != nil { // new rules may have filtered it for the lack of a field that only they read
+			c.bySink[i].state = Open
 		}
 		t.hasPasts = t.hasPasts || c.bySink[i].isSettled
 	}

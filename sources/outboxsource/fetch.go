@@ -86,11 +86,14 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// fetchOrBlame fetches rows. If a single row fails, it is fetched without its body, and if need be without its fields.
-// That shows that the row is at fault, and makes a dead letter of it.
+// fetchOrBlame fetches rows. If a single row keeps failing, it is fetched without its body, and if need be without its
+// fields. That shows that the row is at fault, and makes a dead letter of it.
 func (r *relay) fetchOrBlame(ctx context.Context, asked []version) (fetchResult, error) {
-	cause := r.timedOut[asked[0]]
-	if cause == nil || len(asked) > 1 {
+	var cause error
+	if len(asked) == 1 {
+		cause = r.timedOut[asked[0]]
+	}
+	for isLastTry := false; cause == nil; isLastTry = true { // someone may have canceled the first
 		began := time.Now()
 		f, err := r.fetch(ctx, asked, wholeRows, "")
 		if err == nil {
@@ -99,10 +102,13 @@ func (r *relay) fetchOrBlame(ctx context.Context, asked []version) (fetchResult,
 		if !blamesRows(err) || len(asked) > 1 {
 			return f, err
 		}
-		cause = err
-	}
-	if hasCode(cause, queryCanceled) && len(r.timedOut) < maxTimedOut {
-		r.timedOut[asked[0]] = cause
+		hasTimedOut := time.Since(began) >= statementTimeout
+		if hasTimedOut && len(r.timedOut) < maxTimedOut {
+			r.timedOut[asked[0]] = err
+		}
+		if hasTimedOut || isLastTry {
+			cause = err
+		}
 	}
 	reason := sinks.CleanReason(cause.Error())
 	f, err := r.fetch(ctx, asked, withoutBody, reason)

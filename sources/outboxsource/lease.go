@@ -18,6 +18,8 @@ const (
 	standbyInterval = time.Second
 	// callsTimeout is how long the end of a term waits for the requests in flight. Later ones cause duplicates.
 	callsTimeout = time.Second
+	// maxCallsTimeout replaces it while the relay can keep its lease.
+	maxCallsTimeout = time.Minute
 	// minTermLength keeps an application that updates many waiting rows from ending one term after another.
 	minTermLength = 250 * time.Millisecond
 )
@@ -76,6 +78,7 @@ func (r *relay) renewIfDue(ctx context.Context) error {
 		previous = ""
 	}
 	if !hasLease {
+		r.window = newWindow(r.o.MaxRows) // the holder may have a further sink, which lacks the rows that are confirmed here
 		r.holder = sinks.CleanReason(previous)
 		r.renewAt = asked.Add(lookInterval)
 		return nil
@@ -172,7 +175,7 @@ func (r *relay) beginTerm(ctx context.Context, until time.Time) error {
 }
 
 // reviewTerm ends a term that the engine has ended, or in which the copies no longer match the table.
-func (r *relay) reviewTerm(ctx context.Context) {
+func (r *relay) reviewTerm(ctx context.Context, stop <-chan struct{}) {
 	if r.term == nil {
 		return
 	}
@@ -182,8 +185,30 @@ func (r *relay) reviewTerm(ctx context.Context) {
 	}
 	if why != nil {
 		r.host.Logger.Info("the outbox will be read again from its first row", "source", r.host.Name, "reason", why)
-		r.endTerm(ctx, callsTimeout)
+		r.term.End()
+		r.awaitSlowCalls(ctx, stop)
+		if isClosed(stop) { // the handover waits for the requests
+			return
+		}
+		r.endTerm(ctx, 0)
 		r.renewAt = r.began.Add(minTermLength)
+	}
+}
+
+// awaitSlowCalls keeps the lease until the requests of a term that has ended are answered. If updates ended one term after
+// another, a slow sink would otherwise get its first row again and again. It does not wait for a sink that is failing.
+func (r *relay) awaitSlowCalls(ctx context.Context, stop <-chan struct{}) {
+	mayAccept := func(p tracking.Progress) bool { return p.Sending > 0 && p.FailingSince.IsZero() }
+	for end := time.Now().Add(maxCallsTimeout); ; r.progress() {
+		wait, cancel := context.WithTimeout(ctx, min(callsTimeout, r.o.Lease/4))
+		err := r.host.Copies.AwaitCalls(wait)
+		cancel()
+		if err == nil || isClosed(stop) || time.Now().After(end) || !slices.ContainsFunc(r.progressOfSinks(), mayAccept) {
+			return
+		}
+		if hasLease, _, err := r.renew(ctx, r.o.Lease); err != nil || !hasLease {
+			return // the next renewal deals with it
+		}
 	}
 }
 

@@ -57,9 +57,10 @@ func (t *table) createIDsSQL(scheme string) string {
 SELECT holder FROM %[1]s WHERE name = %[2]s`, t.leases, literal(t.name+idsSuffix), literal(scheme), forEver)
 }
 
-// rememberSQL replaces the memories of the sinks, if me holds the lease.
+// rememberSQL replaces the memories of the sinks, if me holds the lease on the server that had the rows.
 func (t *table) rememberSQL(me string, before, after map[sinkID]string) string {
-	holds := fmt.Sprintf("EXISTS (SELECT FROM %s WHERE name = %s AND holder = %s)", t.leases, literal(t.name), literal(me))
+	holds := fmt.Sprintf("EXISTS (SELECT FROM %s WHERE name = %s AND holder = %s AND %s = %s)", t.leases, literal(t.name),
+		literal(me), serverID, literal(t.server))
 	nameOf := func(sink sinkID) string { return literal(t.name + memorySuffix + string(sink)) }
 	var statements []string
 	for _, sink := range slices.Sorted(maps.Keys(before)) {

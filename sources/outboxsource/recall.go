@@ -62,7 +62,6 @@ func (r *relay) recall(ctx context.Context) error {
 	for _, sink := range r.sinkIDs {
 		r.inherited.decode(sink, r.stored[sink])
 	}
-	r.rememberAt = time.Now().Add(rememberAfter)
 	return nil
 }
 

@@ -106,7 +106,10 @@ func (r *relay) step(ctx context.Context, stop <-chan struct{}) error {
 			return err
 		}
 	}
-	r.reviewTerm(ctx)
+	r.reviewTerm(ctx, stop)
+	if isClosed(stop) {
+		return nil
+	}
 	if err := r.renewIfDue(ctx); err != nil {
 		return err
 	}
@@ -156,7 +159,7 @@ func (r *relay) inspect(ctx context.Context) error {
 		t, p = newTable(r.o, c, r.needs)
 	case hasCode(err, insufficientPrivilege) && len(schemasOf(r.o)) > 0:
 		p = r.schemaProblem()
-	case hasCode(err, lockNotAvailable) && r.table != nil: // a migration must not cost the lease
+	case hasCode(err, lockNotAvailable) && r.table != nil && r.table.needs == r.needs: // a migration must not cost the lease
 		r.inspectAt = time.Now().Add(inspectInterval)
 		return nil
 	default:

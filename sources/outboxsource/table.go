@@ -21,6 +21,7 @@ type table struct {
 	aggregate        *column // nil unless it is the order key of every sink that keeps an order
 	fields           []field // that are read
 
+	needs       *needs // from which the fields were chosen
 	hasTriggers bool
 	// mayHaveBeenRelayed is false if no weir has ever used the lease table.
 	mayHaveBeenRelayed bool
@@ -60,7 +61,7 @@ func newTable(o *Options, c *catalog, n *needs) (*table, *problem) {
 	}
 	t := &table{
 		name: c.Outbox.Name, leases: c.Leases.Name, server: c.Server, database: c.Database, signature: c.Outbox.Signature,
-		hasTriggers: c.Outbox.HasTriggers, mayHaveBeenRelayed: !c.Leases.IsUnused,
+		needs: n, hasTriggers: c.Outbox.HasTriggers, mayHaveBeenRelayed: !c.Leases.IsUnused,
 	}
 	if p := t.chooseColumns(o, c.Outbox); p != nil {
 		return nil, p

@@ -121,6 +121,20 @@ func TestNoSingleRowStopsTheTable(t *testing.T) {
 			sinks := a.status().Sinks
 			s.wantEqual("dead letters", []int64{sinks[0].Balance.Dead, sinks[1].Balance.Dead}, "[1 0]")
 		},
+		"a reload that adds a rule while the table is locked loses no row": func(s *site) {
+			s.sql(`ALTER TABLE outbox ADD sent_at timestamptz; CREATE INDEX ON outbox (id) WHERE sent_at IS NULL;
+				GRANT UPDATE ON outbox TO relay`)
+			a := s.start(settings{Source: "done = 'sent_at'", Sinks: s.sinkAt("api", "#rule") + "[[sink]]\ntype = 'discard'"})
+			a.awaitRole(outboxsource.RoleRelaying)
+			commit := s.begin(`LOCK outbox; INSERT INTO outbox (aggregate, type, payload) VALUES (1, 't', '{"e": "e1"}')`)
+			before := a.awaitProblem("lock timeout")
+			s.must(a.Edit("#rule", "only = ['{header.type}=t']"))
+			a.run("reload")
+			a.await("further attempts", func(o outboxsource.Status) bool { return o.Errors > before.Errors+1 })
+			commit("COMMIT")
+			a.run("drain", "wait")
+			s.wantEqual("events", s.eventsAt("api"), "[e1]")
+		},
 		"a reload that needs another column reads the rows again": func(s *site) {
 			a := s.start(settings{Sinks: "[sink]\n" + s.app.HTTPSink("")})
 			a.run("drain", "pause")

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weir-agent/weir/cmd/weir/internal/admin"
@@ -49,6 +50,22 @@ func TestWhoTakesOver(t *testing.T) {
 			s.insert(1, "later", "1")
 			s.awaitRows(0)
 			s.wantEqual("events at staging", s.eventsAt("staging"), "[later1]")
+		},
+		"a weir that lacks a sink forgets the rows that it could not delete": func(s *site) {
+			s.endpoint.Answer(func(r request) int {
+				return map[string]int{"crm": http.StatusServiceUnavailable, "billing": http.StatusOK}[sinkOf(r)]
+			})
+			s.insert(1, "e", "1")
+			s.sql("CREATE TABLE audit (event bigint REFERENCES outbox); INSERT INTO audit SELECT id FROM outbox")
+			a := s.start(settings{Source: brief.Source, Sinks: s.sinkAt("billing", "")})
+			a.awaitKept(1)
+			s.must(a.Signal(syscall.SIGSTOP))
+			s.start(settings{Sinks: s.sinkAt("billing", "") + s.sinkAt("crm", "")}).awaitRole(outboxsource.RoleRelaying)
+			s.sql("DELETE FROM audit")
+			s.must(a.Signal(syscall.SIGCONT))
+			before := a.awaitProblem("/crm, which this weir lacks")
+			a.await("further steps", func(o outboxsource.Status) bool { return o.Queries > before.Queries+5 })
+			s.wantEqual("rows", s.sql("SELECT count(*) FROM outbox"), "[1]")
 		},
 		"another done is a difference": func(s *site) {
 			s.sql("ALTER TABLE outbox ADD sent boolean; GRANT UPDATE (sent) ON outbox TO relay")
@@ -113,6 +130,20 @@ func TestWhatTheLeaseTableRemembers(t *testing.T) {
 			s.awaitRows(1)
 			a.awaitDead(1)
 			s.wantEqual("events", []any{s.eventsAt("billing"), s.eventsAt("crm")}, "[[e3 repaired] [e1 e2 e3]]")
+		},
+		"an update waits for the request of a slow sink": func(s *site) {
+			accept := s.hang()
+			s.insert(3, "e", "1")
+			s.start(settings{Source: "done = 'delete'\nlease = '4s'"})
+			s.awaitRequest()
+			s.sql("UPDATE outbox SET type = 'changed' WHERE payload->>'e' = 'e3'")
+			const until = "SELECT until FROM weir_leases WHERE name = 'public.outbox'"
+			for range 3 { // longer than the end of a term would otherwise wait
+				before := s.sql(until)
+				s.until("a renewal", func() bool { return !slices.Equal(s.sql(until), before) })
+			}
+			accept()
+			s.settleWithoutDuplicates()
 		},
 		"any other update goes to every sink, and the old version to none": func(s *site) {
 			a := s.start(settings{Sinks: s.sinkAt("billing", "") + s.sinkAt("crm", "")})
