@@ -130,7 +130,11 @@ func TestNoSingleRowStopsTheTable(t *testing.T) {
 			before := a.awaitProblem("lock timeout")
 			s.must(a.Edit("#rule", "only = ['{header.type}=t']"))
 			a.run("reload")
-			a.await("further attempts", func(o outboxsource.Status) bool { return o.Errors > before.Errors+1 })
+			const polls = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE '%o.xmin%' AND " +
+				"datname = current_database()"
+			a.await("a poll with the old columns, or several attempts without one", func(o outboxsource.Status) bool {
+				return o.Errors > before.Errors+3 || o.Errors > before.Errors+1 && s.sql(polls)[0] == "1"
+			})
 			commit("COMMIT")
 			a.run("drain", "wait")
 			s.wantEqual("events", s.eventsAt("api"), "[e1]")
