@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -36,10 +37,29 @@ const (
 type soak struct {
 	*site
 	bucket *s3test.Server
+	sinks  []soakSink
 	// running begins with a pod that is never replaced, so that a leak has time to show.
 	running []*pod
 	all     []*pod
 	kills   int
+}
+
+// A soakSink selects events by the end of their names.
+type soakSink struct {
+	name, rule string
+	wants      func(event string) bool
+	endpoint   *outboxrig.Endpoint
+	// delay is how much later its outages are, in percent of the run. They overlap those of the other sink.
+	delay int
+}
+
+func newSoakSinks(s *site) []soakSink {
+	second := outboxrig.NewEndpoint()
+	s.Cleanup(second.Close)
+	return []soakSink{
+		{"most", "except = ['{.e}=*3']", func(event string) bool { return !strings.HasSuffix(event, "3") }, s.endpoint, 0},
+		{"few", "only = ['{.e}=*7']", func(event string) bool { return strings.HasSuffix(event, "7") }, second, 6},
+	}
 }
 
 type pod struct {
@@ -55,9 +75,10 @@ type ack struct {
 	at        time.Time
 }
 
-// TestSoak replaces pods at random, and deletes their directories, while the endpoint has two outages.
+// TestSoak replaces pods at random, and deletes their directories, while each sink has two outages.
 func TestSoak(t *testing.T) {
 	s := &soak{site: newSite(t, startCluster(t), ""), bucket: s3test.Start(t)}
+	s.sinks = newSoakSinks(s.site)
 	s.bucket.MakeBucket("backlogs")
 	for range 1 + replacedPods {
 		s.running = append(s.running, s.startPod())
@@ -68,8 +89,12 @@ func TestSoak(t *testing.T) {
 	nextReplacement := began
 	nextSample := began
 	for time.Since(began) < *soakTime {
-		status := statusAt(time.Since(began))
-		s.endpoint.AnswerAll(status)
+		var statuses []int
+		for _, sink := range s.sinks {
+			status := statusAt(int(100*time.Since(began) / *soakTime) - sink.delay)
+			sink.endpoint.AnswerAll(status)
+			statuses = append(statuses, status)
+		}
 		for _, p := range s.running {
 			p.push()
 		}
@@ -80,25 +105,30 @@ func TestSoak(t *testing.T) {
 			nextReplacement = time.Now().Add(time.Duration(random.Int64N(int64(longestPause))))
 		}
 		if time.Now().After(nextSample) {
-			t.Logf("%6.0f s, status %d: %s", time.Since(began).Seconds(), status, s.sample())
+			t.Logf("%6.0f s, statuses %d: %s", time.Since(began).Seconds(), statuses, s.sample())
 			nextSample = nextSample.Add(*soakTime / samples)
 		}
 		time.Sleep(pushPause)
 	}
 	writers.Stop()
-	s.endpoint.AnswerAll(http.StatusOK)
+	for _, sink := range s.sinks {
+		sink.endpoint.AnswerAll(http.StatusOK)
+	}
 	for _, p := range s.running {
 		p.run("drain", "wait", "--strict", "--timeout", "5m")
 	}
 	s.awaitRows(0)
 	s.until("an empty bucket", func() bool { return s.countObjects() == 0 })
 	t.Logf("at the end: %s", s.sample())
-	s.checkLedger()
+	t.Logf("%d pods were replaced, %d of them by SIGKILL", len(s.all)-len(s.running), s.kills)
+	for _, sink := range s.sinks {
+		s.checkLedger(sink)
+	}
 }
 
-// statusAt returns the endpoint's answer. It has one outage that asks for fewer requests, and one of plain errors.
-func statusAt(elapsed time.Duration) int {
-	switch percent := 100 * elapsed / *soakTime; {
+// statusAt returns an endpoint's answer. It has one outage that asks for fewer requests, and one of plain errors.
+func statusAt(percent int) int {
+	switch {
 	case percent >= 20 && percent < 30:
 		return http.StatusServiceUnavailable
 	case percent >= 60 && percent < 72:
@@ -108,7 +138,13 @@ func statusAt(elapsed time.Duration) int {
 }
 
 func (s *soak) startPod() *pod {
+	var sinks strings.Builder
+	for _, sink := range s.sinks {
+		fmt.Fprintf(&sinks, "[[sink]]\nname = %q\n%s\ntype = 'http'\n[sink.http]\nurl = %q\n", sink.name, sink.rule,
+			sink.endpoint.URL)
+	}
 	r := s.start(settings{
+		Sinks:  sinks.String(),
 		Source: "done = 'delete'",
 		Drain:  "order_key = '{.a}'",
 		Env: append(memorys3.Environment(), "WEIR_HANDOFF_URL="+s.bucket.URL()+"/backlogs/soak?region="+s3test.Region,
@@ -184,10 +220,10 @@ func (s *soak) countObjects() (n int) {
 	return n
 }
 
-func (s *soak) checkLedger() {
+func (s *soak) checkLedger(sink soakSink) {
 	var rows, pushes []request
 	arrivedAs := map[string]string{}
-	for _, r := range s.endpoint.Accepted() {
+	for _, r := range sink.endpoint.Accepted() {
 		if r.Aggregate < firstPushKey {
 			rows = append(rows, r)
 		} else {
@@ -200,6 +236,9 @@ func (s *soak) checkLedger() {
 	var oldestExcused time.Duration
 	for _, p := range s.all {
 		for _, a := range p.acks {
+			if !sink.wants(a.event) {
+				continue
+			}
 			id, hasArrived := arrivedAs[a.event]
 			age := p.killedAt.Sub(a.at)
 			mayBeLost := !p.killedAt.IsZero() && age <= lossWindow
@@ -214,13 +253,14 @@ func (s *soak) checkLedger() {
 			}
 		}
 	}
-	ofRows := outboxrig.Compare(s.sql("SELECT e FROM truth"), rows)
+	wantedRows := slices.DeleteFunc(s.sql("SELECT e FROM truth"), func(event string) bool { return !sink.wants(event) })
+	ofRows := outboxrig.Compare(wantedRows, rows)
 	ofPushes := outboxrig.Compare(owed, pushes)
-	s.Logf("%d pods were replaced, %d of them by SIGKILL", len(s.all)-len(s.running), s.kills)
-	s.Logf("rows: %v", ofRows)
-	s.Logf("pushes: %v, %d under another id than their ack's", ofPushes, changedIDs)
-	s.Logf("%d further pushes were lost, at most %v before a SIGKILL", excused, oldestExcused.Round(time.Millisecond))
+	s.Logf("%s, rows: %v", sink.name, ofRows)
+	s.Logf("%s, pushes: %v, %d under another id than their ack's", sink.name, ofPushes, changedIDs)
+	s.Logf("%s: %d further pushes were lost, at most %v before a SIGKILL", sink.name, excused,
+		oldestExcused.Round(time.Millisecond))
 	if !ofRows.Holds() || !ofPushes.Holds() || changedIDs > 0 {
-		s.Error("the ledger does not balance")
+		s.Errorf("the ledger of %s does not balance", sink.name)
 	}
 }
