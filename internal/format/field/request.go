@@ -1,13 +1,18 @@
 package field
 
 import (
+	"errors"
 	"net/textproto"
+	"slices"
 	"strings"
 
 	"github.com/tidwall/gjson"
 
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 )
+
+// ErrOnlyHead says that the body of a request cannot be read. Its record has the fields of its origin and its head.
+var ErrOnlyHead = errors.New("the body of the request cannot be read")
 
 // headerOf returns the canonical name of the header that a field names, if it names one.
 func headerOf(name string) (header string, ok bool) {
@@ -71,3 +76,10 @@ func (t Template) RequiredHeaders() (names []string) {
 
 // NeedsRequest reports whether t has a field that only a stored request can give.
 func (t Template) NeedsRequest() bool { return t.Names(eventID) || len(t.Headers()) > 0 }
+
+// NeedsBody reports whether t has a field that the origin and the head of a request may not give.
+func (t Template) NeedsBody() bool {
+	return slices.ContainsFunc(t.refs, func(r ref) bool {
+		return r.header == "" && r.name != "host" && r.name != "source" && r.name != "peer"
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/signing"
 	"github.com/weir-agent/weir/internal/format/storedhttp"
 	"github.com/weir-agent/weir/internal/format/uplink"
@@ -38,7 +39,7 @@ func (t *Table) ForFields() func(*record.Record) error {
 }
 
 // ForRules is like ForFields, but fails for a record whose fields cannot all be read. An OTLP request has only the fields
-// of its origin and its head.
+// of its origin and its head, and so has a request for which the error is field.ErrOnlyHead.
 func (t *Table) ForRules() func(*record.Record) error {
 	openers := sync.Pool{New: func() any { return t.Opener() }}
 	return func(r *record.Record) error {
@@ -53,7 +54,12 @@ func (t *Table) ForRules() func(*record.Record) error {
 		if err := t.openRequest(r); err != nil {
 			return err
 		}
-		return openBody(r, storedhttp.Unlimited)
+		if openBody(r, storedhttp.Unlimited) != nil {
+			r.Payload = nil
+			keepHeadForFields(r)
+			return field.ErrOnlyHead
+		}
+		return nil
 	}
 }
 

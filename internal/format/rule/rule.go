@@ -93,7 +93,7 @@ type Set struct {
 }
 
 // NewSet returns the set of the rules of only and except. open changes a copy of a stored record into the form that has
-// its fields.
+// its fields, and may return field.ErrOnlyHead.
 func NewSet(only, except []Rule, open func(*record.Record) error) *Set {
 	rules := slices.Concat(only, except)
 	var names []string
@@ -143,13 +143,16 @@ func (s *Set) WhyNot(stored *record.Record) string {
 }
 
 // judge also returns a rule of except that matches, or nil. The sink wants a record that cannot be opened or lacks a
-// column that was too large, and makes a dead letter of it. An unknown field must not pass for a mismatch.
+// column that was too large, and makes a dead letter of it. An unknown field must not pass for a mismatch. So a rule on
+// a body that cannot be read excludes nothing, but the rules on the head of its request still do.
 func (s *Set) judge(stored *record.Record) (isWanted bool, exception *Rule) {
 	if len(s.rules) == 0 {
 		return true, nil
 	}
 	r := *stored
-	if s.open(&r) != nil {
+	err := s.open(&r)
+	hasOnlyHead := errors.Is(err, field.ErrOnlyHead)
+	if err != nil && !hasOnlyHead {
 		return true, nil
 	}
 	opened := s.fields.Open(&r, 0)
@@ -159,6 +162,10 @@ func (s *Set) judge(stored *record.Record) (isWanted bool, exception *Rule) {
 	judged := s.judged.Add(1)
 	isSelected := s.only == 0
 	for i := range s.rules { // each of them, so that Unmatched is right
+		if hasOnlyHead && s.rules[i].Fields.NeedsBody() {
+			isSelected = isSelected || i < s.only
+			continue
+		}
 		if !s.rules[i].matches(opened) {
 			continue
 		}

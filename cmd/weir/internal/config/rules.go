@@ -6,7 +6,6 @@ import (
 
 	"github.com/weir-agent/weir/cmd/weir/internal/intake"
 	"github.com/weir-agent/weir/internal/delivery/host"
-	"github.com/weir-agent/weir/internal/format/field"
 	"github.com/weir-agent/weir/internal/format/rule"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/wab/record"
@@ -72,7 +71,7 @@ func (c *Config) checkRules(l *setting.Loader) {
 
 func (c *Config) checkRule(s *Sink, text string) error {
 	r, err := rule.Parse(text)
-	if err != nil || !readsItems(r.Fields) {
+	if err != nil || !r.Fields.NeedsBody() {
 		return err
 	}
 	for _, in := range c.AllSources() {
@@ -83,17 +82,6 @@ func (c *Config) checkRule(s *Sink, text string) error {
 		}
 	}
 	return nil
-}
-
-// readsItems reports whether t has a field that differs between the items of an OTLP request.
-func readsItems(t field.Template) bool {
-	ofRequest := len(t.Headers())
-	for _, name := range t.Fields() {
-		if name == "host" || name == "source" || name == "peer" {
-			ofRequest++
-		}
-	}
-	return ofRequest < len(t.Fields())
 }
 
 // checkCatchAll refuses a route whose sinks all have the setting only. weir would ack its other records, and drop them
