@@ -136,13 +136,15 @@ func (a *adopter) step(ctx context.Context, g goal) (hasMore bool, err error) {
 	if err := a.collect(ctx); err != nil {
 		return false, err
 	}
+	// A change that begins after this ends the present term, and giveBackMoved sees one that has ended before.
+	isChanging := a.sink.isChanging.Load()
 	a.dropLost()
 	a.giveBackMoved()
 	a.noteKeys()
 	a.noteProgress()
 	var hasFed bool
 	var feedErr error
-	if g == keepUp && !a.hasEnded.Load() {
+	if g == keepUp && !a.hasEnded.Load() && !isChanging {
 		hasFed, feedErr = a.feed(ctx)
 	}
 	hasReviewed, reviewErr := a.review(ctx, g)

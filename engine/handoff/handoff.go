@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -55,6 +56,8 @@ type Sink struct {
 type liveSink struct {
 	Sink
 	changed atomic.Pointer[SinkID] // nil until the first change
+	// isChanging is true while the sink may deliver to another destination than id says.
+	isChanging atomic.Bool
 }
 
 func (s *liveSink) id() SinkID { return *cmp.Or(s.changed.Load(), &s.ID) }
@@ -149,16 +152,33 @@ func (h *Handoff) EndAdoption() {
 // Refresh lists the bucket soon. The status is busy until that listing is done.
 func (h *Handoff) Refresh() { h.directory.refresh() }
 
-// SetSink must be called before the sink of that name begins to deliver to another destination. Its own records then
-// move to a backlog for that destination, and it gives back the backlogs that it has adopted for the former one.
-func (h *Handoff) SetSink(id SinkID) {
-	for _, s := range h.sinks {
-		if s.ID.Name == id.Name && s.id() != id {
-			s.changed.Store(&id)
+// ChangeSinks calls restart, which must make the sinks deliver to the destinations of ids, or else fail. Meanwhile a
+// sink whose destination changes gets no adopted record, because it could send that to either. After a success, its own
+// records move to a backlog for the new destination, and it gives back the backlogs that it has adopted for the former
+// one. Calls must not overlap.
+func (h *Handoff) ChangeSinks(ids []SinkID, restart func() error) error {
+	next := make([]*SinkID, len(h.sinks)) // nil for a sink that keeps its destination
+	for i, s := range h.sinks {
+		at := slices.IndexFunc(ids, func(id SinkID) bool { return id.Name == s.ID.Name })
+		if at >= 0 && ids[at] != s.id() {
+			next[i] = new(ids[at])
+			s.isChanging.Store(true)
 			s.adopter.withdrawAll()
-			h.directory.listSoon()
 		}
 	}
+	err := restart()
+	for i, s := range h.sinks {
+		if next[i] == nil {
+			continue
+		}
+		if err == nil {
+			s.changed.Store(next[i])
+		}
+		s.isChanging.Store(false)
+		signal(s.adopter.wake)
+		h.directory.listSoon()
+	}
+	return err
 }
 
 // Assign lets this weir adopt backlogs although they are for another destination, and returns their number. They are

@@ -2,6 +2,7 @@ package handoff
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -199,7 +200,10 @@ func TestANewDestinationTakesAlongOnlyTheWeirsOwnRecords(t *testing.T) {
 		time.Sleep(time.Second)
 		p.push(7)
 		time.Sleep(copyTime)
-		p.handoff.SetSink(SinkID{Name: "sink-0", Type: "http", Digest: DigestOf("moved")})
+		moved := SinkID{Name: "sink-0", Type: "http", Digest: DigestOf("moved")}
+		if err := p.handoff.ChangeSinks([]SinkID{moved}, func() error { return nil }); err != nil {
+			t.Fatal(err)
+		}
 		time.Sleep(copyTime)
 		p.kill()
 
@@ -213,6 +217,36 @@ func TestANewDestinationTakesAlongOnlyTheWeirsOwnRecords(t *testing.T) {
 		w.settle(5 * time.Second)
 		w.wantDuplicates(0)
 	})
+}
+
+func TestNoBacklogIsAdoptedForADestinationThatTheSinkHasYetToUse(t *testing.T) {
+	for _, result := range []error{nil, errors.New("the new sink cannot be opened")} {
+		simulate(t, 1, func(w *world) {
+			w.orphan(10)
+			p := w.startWith(podOptions{destination: "staging"})
+			time.Sleep(time.Minute)
+			ofBacklog := SinkID{Name: "sink-0", Type: "http", Digest: DigestOf("")}
+			err := p.handoff.ChangeSinks([]SinkID{ofBacklog}, func() error {
+				time.Sleep(time.Minute) // Another sink's drain is slow to stop.
+				if w.missing() != 10 {
+					t.Errorf("%d records have gone to the former destination", 10-w.missing())
+				}
+				return result
+			})
+			if !errors.Is(err, result) {
+				t.Errorf("got %v, want %v", err, result)
+			}
+			if result != nil {
+				time.Sleep(time.Hour)
+				if w.missing() != 10 {
+					t.Errorf("%d records were adopted after a change that has failed", 10-w.missing())
+				}
+				w.start()
+			}
+			w.settle(5 * time.Second)
+			w.wantDuplicates(0)
+		})
+	}
 }
 
 func TestAnAdoptedBacklogIsDeliveredAboutAsFastAsAnOwnOne(t *testing.T) {

@@ -115,14 +115,16 @@ func (p *handoffPart) tidy(ctx context.Context) error {
 	return p.handoff.Tidy(ctx)
 }
 
-// useDestinations must be called before the sinks begin to deliver as cfg says.
-func (p *handoffPart) useDestinations(cfg *config.Config) {
+// changeSinks calls restart, which makes the sinks deliver as cfg says.
+func (p *handoffPart) changeSinks(cfg *config.Config, restart func() error) error {
 	if p.handoff == nil {
-		return
+		return restart()
 	}
+	var ids []handoff.SinkID
 	for _, s := range cfg.AllSinks() {
-		p.handoff.SetSink(s.HandoffID())
+		ids = append(ids, s.HandoffID())
 	}
+	return p.handoff.ChangeSinks(ids, restart)
 }
 
 // assign implements admin.Options.AdoptBacklogs.

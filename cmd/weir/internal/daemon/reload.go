@@ -99,10 +99,9 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 			res.Warnings = append(res.Warnings, warning)
 		}
 	}
-	rl.handoff.useDestinations(&plan.Config)
 	rl.prepareOutboxes(&plan.Config)
-	if err := rl.sinks.restartDeliveries(plan.Config, plan.Changed, false); err != nil {
-		rl.handoff.useDestinations(&before)
+	restart := func() error { return rl.sinks.restartDeliveries(plan.Config, plan.Changed, false) }
+	if err := rl.handoff.changeSinks(&plan.Config, restart); err != nil {
 		rl.prepareOutboxes(&before)
 		err = rl.sinks.sandbox.Explain(err, plan.Config.OwnFiles().Dirs()...)
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
