@@ -358,10 +358,10 @@ static void test_producer(void) {
 
 /* When a connection is lost, each record in flight is reported as unknown exactly once. */
 static void test_producer_loses_its_window(void) {
-	answer closing = frame_answer(WEIR_T_ACK, NULL, 0);
-	closing.close = 1;
+	/* The server reads all records before it closes, because the producer keeps those that it has not written. */
+	answer answers[20] = {[0] = frame_answer(WEIR_T_ACK, NULL, 0), [19] = {.close = 1}};
 	server s;
-	start(&s, &closing, 1);
+	start(&s, answers, 20);
 	void *tags[32];
 	uint8_t buffer[1024];
 	outcomes o = {0};
