@@ -18,7 +18,7 @@ func TestAStopCancelsNoUploadThatWouldFinish(t *testing.T) {
 				if c.beforeStop > 0 { // It has its lease already.
 					p.push(2)
 				}
-				time.Sleep(3 * copyTime)
+				time.Sleep(3*copyTime + simInterval/2) // between two looks of the copier, so that the records share an object
 				w.locked(func() { w.bucket.uploadTime = c.uploadTime })
 				p.push(100)
 				time.Sleep(c.beforeStop)
