@@ -18,7 +18,7 @@ func (o *Options) TryLogin() error { return nil }
 type Source interface {
 	Run(context.Context) error
 	Close() error
-	SetSinks([]Sink)
+	ChangeSinks(sinks []Sink, restart func() error) error
 	Stats() Status
 	Work() stages.Work
 	Rest(ctx context.Context, mark *string) Rest

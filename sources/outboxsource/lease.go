@@ -84,7 +84,9 @@ func (r *relay) renewIfDue(ctx context.Context) error {
 		return nil
 	}
 	r.holder = r.me
-	if !goesOn {
+	if !goesOn && !r.knowsSinks() {
+		pause = min(pause, minTermLength)
+	} else if !goesOn {
 		if err := r.beginTerm(ctx, until); err != nil {
 			return err
 		}
@@ -168,7 +170,7 @@ func (r *relay) beginTerm(ctx context.Context, until time.Time) error {
 	r.term = r.host.Copies.Begin(until)
 	r.began = time.Now()
 	r.terms++
-	if r.latestNeeds.Load() != r.needs { // Source.SetSinks has come too early to end this term
+	if !r.knowsSinks() { // Source.ChangeSinks has come too early to end this term
 		r.term.End()
 	}
 	return nil

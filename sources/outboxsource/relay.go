@@ -26,8 +26,9 @@ type relay struct {
 	progress func() // is called within a long step
 
 	// Another goroutine stores latestNeeds. The next step applies it, as needs.
-	latestNeeds atomic.Pointer[needs]
-	needs       *needs
+	latestNeeds      atomic.Pointer[needs]
+	needs            *needs
+	sinksAreChanging atomic.Bool
 
 	table     *table // nil while a problem keeps it from being relayed
 	identity  string // of the table that the window's rows are from
@@ -81,6 +82,11 @@ func (r *relay) applyNeeds(ctx context.Context) error {
 	r.inspectAt = time.Time{}
 	r.renewAt = time.Time{}
 	return nil
+}
+
+// knowsSinks reports whether the sinks deliver as r.needs says.
+func (r *relay) knowsSinks() bool {
+	return !r.sinksAreChanging.Load() && r.latestNeeds.Load() == r.needs
 }
 
 func (r *relay) sinkNamed(name string) Sink {

@@ -69,14 +69,22 @@ func (s *Source) Close() error {
 	return nil
 }
 
-// SetSinks must be called before the sinks get other settings. It withdraws the copies, if those could lack something.
-// Calls must not overlap.
-func (s *Source) SetSinks(sinks []Sink) {
-	before := s.relay.latestNeeds.Load()
-	if !reflect.DeepEqual(before.sinks, sinks) {
-		s.relay.latestNeeds.Store(before.with(sinks))
-		s.relay.host.Copies.End()
+// ChangeSinks calls restart, which gives the sinks the settings that sinks describes. If those differ, it withdraws the
+// copies, and no term begins meanwhile. They count only if restart succeeds. Calls must not overlap.
+func (s *Source) ChangeSinks(sinks []Sink, restart func() error) error {
+	r := s.relay
+	before := r.latestNeeds.Load()
+	if reflect.DeepEqual(before.sinks, sinks) {
+		return restart()
 	}
+	r.sinksAreChanging.Store(true)
+	defer r.sinksAreChanging.Store(false)
+	r.host.Copies.End()
+	if err := restart(); err != nil {
+		return err
+	}
+	r.latestNeeds.Store(before.with(sinks))
+	return nil
 }
 
 // Stats returns the present state. It does no I/O.

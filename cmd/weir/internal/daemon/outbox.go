@@ -58,10 +58,3 @@ func (set *sinkSet) readsColumn(sink string) opening.Reads {
 		})
 	}
 }
-
-// prepareOutboxes must be called before the sinks get the settings of cfg.
-func (rl *reloader) prepareOutboxes(cfg *config.Config) {
-	rl.inputs.sources.PrepareOutboxes(func(source string) []outboxsource.Sink {
-		return rl.sinks.describeToOutbox(cfg, source)
-	})
-}

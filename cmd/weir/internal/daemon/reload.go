@@ -13,6 +13,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/cmd/weir/internal/secretwatch"
 	"github.com/weir-agent/weir/sinks"
+	"github.com/weir-agent/weir/sources/outboxsource"
 )
 
 // reloadRequest asks the goroutine in Run to reload.
@@ -99,10 +100,7 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 			res.Warnings = append(res.Warnings, warning)
 		}
 	}
-	rl.prepareOutboxes(&plan.Config)
-	restart := func() error { return rl.sinks.restartDeliveries(plan.Config, plan.Changed, false) }
-	if err := rl.handoff.changeSinks(&plan.Config, restart); err != nil {
-		rl.prepareOutboxes(&before)
+	if err := rl.changeSinks(plan); err != nil {
 		err = rl.sinks.sandbox.Explain(err, plan.Config.OwnFiles().Dirs()...)
 		return admin.ReloadResult{}, fmt.Errorf("reload: %w", err)
 	}
@@ -141,6 +139,14 @@ func (rl *reloader) reload() (admin.ReloadResult, error) {
 	rl.log.Info("configuration reloaded", "changed", strings.Join(res.Changed, " "), "need_restart",
 		strings.Join(res.NeedRestart, " "), "new_secrets", strings.Join(res.Secrets, " "))
 	return res, nil
+}
+
+// changeSinks restarts the deliveries, while the outboxes and the hand-off give a sink that changes no record.
+func (rl *reloader) changeSinks(plan *inventory.Plan) error {
+	cfg := &plan.Config
+	sinksOf := func(source string) []outboxsource.Sink { return rl.sinks.describeToOutbox(cfg, source) }
+	restart := func() error { return rl.sinks.restartDeliveries(plan.Config, plan.Changed, false) }
+	return rl.inputs.sources.ChangeOutboxSinks(sinksOf, func() error { return rl.handoff.changeSinks(cfg, restart) })
 }
 
 // refresher is a sink that keeps credentials, which a reload refreshes even if no setting has changed.

@@ -9,9 +9,9 @@ import (
 
 // outbox is an outbox source.
 type outbox struct {
-	name     string
-	rest     func(ctx context.Context, mark *string) outboxsource.Rest
-	setSinks func([]outboxsource.Sink)
+	name        string
+	rest        func(ctx context.Context, mark *string) outboxsource.Rest
+	changeSinks func([]outboxsource.Sink, func() error) error
 }
 
 func openOutbox(h host, o outboxsource.Options) (opened, error) {
@@ -23,7 +23,7 @@ func openOutbox(h host, o outboxsource.Options) (opened, error) {
 	if err != nil {
 		return opened{}, err
 	}
-	i.outboxes = append(i.outboxes, outbox{name: h.Name, rest: s.Rest, setSinks: s.SetSinks})
+	i.outboxes = append(i.outboxes, outbox{name: h.Name, rest: s.Rest, changeSinks: s.ChangeSinks})
 	return opened{source: s, listen: "table " + o.Table, work: s.Work, count: func(st *admin.SourceState) {
 		st.Outbox = new(s.Stats())
 		st.Records = st.Outbox.ReadRows
@@ -39,9 +39,11 @@ func (i *Intake) OutboxRests(ctx context.Context, marks map[string]*string) map[
 	return rests
 }
 
-// PrepareOutboxes must be called before the sinks get the settings that sinksOf describes for each source.
-func (i *Intake) PrepareOutboxes(sinksOf func(source string) []outboxsource.Sink) {
+// ChangeOutboxSinks calls restart, which gives the sinks the settings that sinksOf describes for each source.
+func (i *Intake) ChangeOutboxSinks(sinksOf func(source string) []outboxsource.Sink, restart func() error) error {
 	for _, o := range i.outboxes {
-		o.setSinks(sinksOf(o.name))
+		inner := restart
+		restart = func() error { return o.changeSinks(sinksOf(o.name), inner) }
 	}
+	return restart()
 }
