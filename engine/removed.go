@@ -191,6 +191,15 @@ func (e *Engine) giveUp(r *RemovedSink, selects func(*deadletter.Letter) bool) (
 	return records, err
 }
 
+// NoteLostOriginals counts the originals that waited for a removed sink, and that their source is about to delete.
+func (e *Engine) NoteLostOriginals(sink string, n uint64) {
+	e.opts.Unlimited.Error("a sink was removed while rows of an outbox waited for it; it will never get them",
+		"sink", sink, "rows", n)
+	first := e.Deliveries[0].account
+	first.Count(tally.OfFormerSinks, n)
+	_ = first.Store() // the log reports the failure
+}
+
 func (e *Engine) endIfNothingWaits(r *RemovedSink) {
 	r.changing.Lock()
 	defer r.changing.Unlock()

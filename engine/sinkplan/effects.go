@@ -74,6 +74,7 @@ type cursorChange struct {
 	isAdded       bool // before then means nothing
 	isRemoved     bool
 	loses, stays  tally.SourceBits
+	copies        tally.SourceBits          // a start withdraws them
 	wants         func(*record.Record) bool // may be nil
 }
 
@@ -84,7 +85,7 @@ func (p *Plan) changeOf(data vfs.FS, shard int, effects map[string]*Effect) (all
 	log, _, _ := datadir.ShardCursors(data, shard) // without a cursor, every record counts
 	join := p.JoinAt(shard, segfile.Position{Segment: math.MaxUint64})
 	for _, s := range p.Sinks {
-		c := cursorChange{effect: effects[s.Name], isAdded: s.Origin == Added, loses: s.Loses}
+		c := cursorChange{effect: effects[s.Name], isAdded: s.Origin == Added, loses: s.Loses, copies: p.Routes.Copies}
 		if !s.isUnchanged {
 			c.wants = s.Wants
 		}
@@ -154,7 +155,7 @@ func (all shardChange) countRecord(r *record.Record, pos segfile.Position) {
 			}
 		case waits && c.stays.Has(source):
 			c.effect.Stay++
-		case waits && !waited:
+		case waits && !waited && !c.copies.Has(source):
 			c.effect.Gains++
 		}
 	}

@@ -130,6 +130,8 @@ type Removed struct {
 	MaySkip bool
 	// Sources has the sources whose records may wait for it in the log. If there are none, it has only its DLQ.
 	Sources tally.SourceBits
+	// HadCopies says that it took a source of Routes.Copies in the last run.
+	HadCopies bool
 	// Former and LeavesLog are as in Sink.
 	Former    Cursors
 	LeavesLog []int
@@ -223,6 +225,7 @@ func (p *Plan) remove(name string, was *formerSink, entry Entry, isUnassigned bo
 	if was != nil {
 		had, _ := was.sources(entry)
 		r.Sources = had.Without(p.Routes.Fresh).Without(p.Routes.Copies)
+		r.HadCopies = !had.Without(p.Routes.Fresh).Within(p.Routes.Copies).IsEmpty()
 		r.Former = was.cursors
 		r.LeavesLog = was.onLog
 	}

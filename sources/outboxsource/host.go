@@ -19,6 +19,8 @@ type Host struct {
 	Sinks []Sink
 	// IsPaused reports whether one of them is paused or held.
 	IsPaused func() bool
+	// RowsLost counts the rows that a removed sink will never get.
+	RowsLost func(sink string, rows uint64)
 	// StopTimeout returns how long a stop may take.
 	StopTimeout func() time.Duration
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/weir-agent/weir/engine/tracking"
 )
@@ -41,6 +42,19 @@ type memory map[sinkID]map[digest]tracking.Past
 type sinkID string
 
 func (s Sink) id() sinkID { return sinkID(ascii(s.Name) + " " + shortDigest(s.Destination)) }
+
+// split returns the sink's name, and the digest of its destination.
+func (id sinkID) split() (name, destination string) {
+	name, destination, _ = strings.Cut(string(id), " ")
+	return name, destination
+}
+
+// isContinuedBy reports whether another sink has its name or its destination, and so gets the rows that it lacks.
+func (id sinkID) isContinuedBy(other sinkID) bool {
+	name, destination := id.split()
+	otherName, otherDestination := other.split()
+	return name == otherName || destination == otherDestination
+}
 
 func (m memory) size() (n int) {
 	for _, ofSink := range m {
@@ -139,6 +153,8 @@ type storedMemory struct {
 	Version   int           `json:"version"`
 	Confirmed []byte        `json:"confirmed,omitempty"`
 	Dead      []storedDeath `json:"dead,omitempty"`
+	// Lacks counts the rows that have been read, and that the sink has not confirmed.
+	Lacks int `json:"lacks,omitempty"`
 }
 
 type storedDeath struct {
@@ -148,8 +164,8 @@ type storedDeath struct {
 }
 
 // encode returns the same text for the same content.
-func (m memory) encode(sink sinkID) string {
-	stored := storedMemory{Version: memoryVersion}
+func (m memory) encode(sink sinkID, lacks int) string {
+	stored := storedMemory{Version: memoryVersion, Lacks: lacks}
 	deaths := map[tracking.Past]int{} // indexes of stored.Dead
 	inOrder := slices.SortedFunc(maps.Keys(m[sink]), func(a, b digest) int { return bytes.Compare(a[:], b[:]) })
 	for _, d := range inOrder {
@@ -171,12 +187,17 @@ func (m memory) encode(sink sinkID) string {
 	return string(text)
 }
 
-// decode adds a result of encode. It ignores any other text, which costs only duplicates.
-func (m memory) decode(sink sinkID, text string) {
-	var stored storedMemory
+// parseMemory reads a result of encode. It ignores any other text, which costs only duplicates.
+func parseMemory(text string) (stored storedMemory) {
 	if json.Unmarshal([]byte(text), &stored) != nil || stored.Version != memoryVersion {
-		return
+		return storedMemory{}
 	}
+	return stored
+}
+
+// decode adds a result of encode.
+func (m memory) decode(sink sinkID, text string) {
+	stored := parseMemory(text)
 	setAll := func(digests []byte, past tracking.Past) {
 		for ; len(digests) >= len(digest{}); digests = digests[len(digest{}):] {
 			m.set(sink, digest(digests), past)

@@ -20,7 +20,7 @@ var (
 func throughTable(m memory) memory {
 	other := memory{}
 	for _, sink := range bothSinks {
-		other.decode(sink, m.encode(sink))
+		other.decode(sink, m.encode(sink, 0))
 	}
 	return other
 }
@@ -75,7 +75,7 @@ func TestTheStoredMemoryOfVersion1(t *testing.T) {
 	m := memory{}
 	m.note(bothSinks[:1], r, []tracking.Past{confirmed})
 	m.note(bothSinks[:1], other, []tracking.Past{rejected})
-	if got := m.encode("billing"); got != text {
+	if got := m.encode("billing", 0); got != text {
 		t.Errorf("got %s", got)
 	}
 	for _, unusable := range []string{"", "{", strings.Replace(text, `"version":1`, `"version":2`, 1)} {
@@ -94,5 +94,21 @@ func TestAConfirmationOutranksAnOlderDeath(t *testing.T) {
 	m.add(stale)
 	if got := m.pastsOf(bothSinks, r); got[0] != confirmed {
 		t.Errorf("got %v", got)
+	}
+}
+
+func TestARemovedSinkIsNeitherRenamedNorMoved(t *testing.T) {
+	crm := Sink{Name: "crm", Destination: "a"}.id()
+	for next, want := range map[sinkID]bool{
+		Sink{Name: "crm", Destination: "b"}.id():     true,
+		Sink{Name: "sales", Destination: "a"}.id():   true,
+		Sink{Name: "billing", Destination: "b"}.id(): false,
+	} {
+		if got := crm.isContinuedBy(next); got != want {
+			t.Errorf("%s: got %t", next, got)
+		}
+	}
+	if text := (memory{}).encode(crm, 13); text != `{"version":1,"lacks":13}` || parseMemory(text).Lacks != 13 {
+		t.Errorf("got %s", text)
 	}
 }

@@ -14,6 +14,8 @@ import (
 type poller struct {
 	pollAt  time.Time
 	foundAt time.Time // when a poll last found a new row
+	// firstPolledAt is when the first poll ended.
+	firstPolledAt time.Time
 	// pollTime is how long the last listing took, and earlierPollTime how long the one before.
 	pollTime, earlierPollTime time.Duration
 	// hasUnread is set if the last poll has left rows in the table, and lacksRoom if that was for one of the limits.
@@ -73,6 +75,9 @@ func (r *relay) poll(ctx context.Context, stop <-chan struct{}) error {
 	left, err := r.read(ctx, stop, unread, false)
 	if err != nil || r.term != term {
 		return err
+	}
+	if r.firstPolledAt.IsZero() {
+		r.firstPolledAt = time.Now()
 	}
 	if left > 0 {
 		r.hasUnread = true

@@ -26,6 +26,10 @@ type recollection struct {
 	sinkIDs []sinkID
 	// inherited has the rows of earlier terms that this one has not read yet.
 	inherited memory
+	// lacks has storedMemory.Lacks for each sink.
+	lacks map[sinkID]int
+	// reported has the removed sinks whose rows have been counted as lost.
+	reported map[sinkID]bool
 	// stored has each sink's text in the lease table.
 	stored     map[sinkID]string
 	rememberAt time.Time
@@ -59,10 +63,30 @@ func (r *relay) recall(ctx context.Context) error {
 			shownLiteral(r.table.name+idsSuffix)), "the lease table has an unreadable row for the ids of %s. Restore it, or "+
 			"let the waiting rows get new ids", shownTable(r.o.Table))
 	}
+	r.lacks = map[sinkID]int{}
 	for _, sink := range r.sinkIDs {
 		r.inherited.decode(sink, r.stored[sink])
+		r.lacks[sink] = parseMemory(r.stored[sink]).Lacks
 	}
+	r.countLostRows()
 	return nil
+}
+
+// countLostRows reports the rows that a removed sink lacks, before the term deletes them and forgets that sink.
+func (r *relay) countLostRows() {
+	reported := map[sinkID]bool{}
+	for sink, text := range r.stored {
+		lacks := parseMemory(text).Lacks
+		if lacks <= 0 || slices.ContainsFunc(r.sinkIDs, sink.isContinuedBy) {
+			continue
+		}
+		if !r.reported[sink] {
+			name, _ := sink.split()
+			r.host.RowsLost(name, uint64(lacks))
+		}
+		reported[sink] = true
+	}
+	r.reported = reported
 }
 
 // createIDs stores a scheme of ids, unless another weir is faster, and returns the one that counts.
@@ -86,16 +110,29 @@ func (r *relay) createIDs(ctx context.Context) (string, error) {
 	return strings.Join(values, ""), err
 }
 
-// present returns the memory of all unfinished rows, except those that were read after a time.
+// present returns the memory of all unfinished rows, except those that were read after a time. It updates r.lacks, unless
+// the term had read no rows by then.
 func (r *relay) present(readBy time.Time) memory {
 	m := memory{}
 	m.add(r.inherited)
-	if r.term != nil {
-		r.term.Pasts(func(number tracking.Number, pasts []tracking.Past) {
-			if unconfirmed := r.window.copies[number]; unconfirmed != nil && !unconfirmed.readAt.After(readBy) {
-				m.note(r.sinkIDs, unconfirmed, pasts)
+	if r.term == nil {
+		return m
+	}
+	lacks := map[sinkID]int{}
+	r.term.Pasts(func(number tracking.Number, pasts []tracking.Past) {
+		unconfirmed := r.window.copies[number]
+		if unconfirmed == nil || unconfirmed.readAt.After(readBy) {
+			return
+		}
+		m.note(r.sinkIDs, unconfirmed, pasts)
+		for i, past := range pasts {
+			if past.Fate != tracking.Confirmed {
+				lacks[r.sinkIDs[i]]++
 			}
-		})
+		}
+	})
+	if !r.firstPolledAt.IsZero() && !r.firstPolledAt.After(readBy) {
+		r.lacks = lacks
 	}
 	return m
 }
@@ -135,8 +172,10 @@ func (r *relay) remember(ctx context.Context, readBy time.Time) error {
 		}
 	}
 	texts := map[sinkID]string{}
-	for sink := range m {
-		texts[sink] = m.encode(sink)
+	for _, sink := range r.sinkIDs {
+		if len(m[sink]) > 0 || r.lacks[sink] > 0 {
+			texts[sink] = m.encode(sink, r.lacks[sink])
+		}
 	}
 	if maps.Equal(texts, r.stored) {
 		return nil

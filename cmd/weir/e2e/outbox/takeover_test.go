@@ -67,6 +67,32 @@ func TestWhoTakesOver(t *testing.T) {
 			a.await("further steps", func(o outboxsource.Status) bool { return o.Queries > before.Queries+5 })
 			s.wantEqual("rows", s.sql("SELECT count(*) FROM outbox"), "[1]")
 		},
+		"a reload to the table's destinations takes no row before the sinks have followed": func(s *site) {
+			const ofSocket = "source = ['socket']"
+			production := s.start(settings{Sinks: s.sinkAt("production", "")})
+			production.awaitRole(outboxsource.RoleRelaying)
+			s.must(production.Stop())
+			s.insert(5, "e", "i")
+			gate := make(chan struct{})
+			s.endpoint.Answer(func(r request) int {
+				if sinkOf(r) == "slow" {
+					<-gate
+				}
+				return http.StatusOK
+			})
+			defer close(gate)
+			a := s.start(settings{Source: brief.Source, Sinks: s.sinkAt("slow", ofSocket) + s.sinkAt("api", "")})
+			a.awaitProblem("/production, which this weir lacks")
+			_, err := a.Run([]byte("{}\n"), "push")
+			s.must(err)
+			s.awaitRequest()
+			s.must(a.Edit("/slow'", "/slower'"))
+			s.must(a.Edit("/api'", "/production'"))
+			s.must(a.Edit(`X-Sink = "api"`, `X-Sink = "production"`))
+			a.run("reload") // it waits for the slow sink's request
+			s.awaitRows(0)
+			s.wantEqual("events at the former target", s.eventsAt("api"), "[]")
+		},
 		"another done is a difference": func(s *site) {
 			s.sql("ALTER TABLE outbox ADD sent boolean; GRANT UPDATE (sent) ON outbox TO relay")
 			s.start(settings{}).awaitRole(outboxsource.RoleRelaying)
@@ -110,7 +136,7 @@ func TestWhatTheLeaseTableRemembers(t *testing.T) {
 			with := settings{Source: brief.Source, Sinks: s.sinkAt("billing", "") + s.sinkAt("crm", "")}
 			s.insert(1, "e", "1")
 			a := s.start(with)
-			s.until("the memory", func() bool { return s.sql(memories)[0] == "1" })
+			s.until("the memory", func() bool { return s.sql(memories + " AND holder LIKE '%confirmed%'")[0] == "1" })
 			o := a.await("the counts", func(o outboxsource.Status) bool { return len(o.Sinks) == 2 })
 			s.wantEqual("waiting rows", o.Sinks, "[{billing 0} {crm 1}]")
 			s.must(a.Kill())
@@ -119,6 +145,42 @@ func TestWhatTheLeaseTableRemembers(t *testing.T) {
 			s.awaitRows(0)
 			s.wantEqual("events", []any{s.eventsAt("billing"), s.eventsAt("crm")}, "[[e1] [e1]]")
 			s.until("no memory", func() bool { return s.sql(memories)[0] == "0" })
+		},
+		"the rows that a removed sink lacks count as lost, also at another weir": func(s *site) {
+			s.endpoint.Answer(func(r request) int {
+				return map[string]int{"crm": http.StatusServiceUnavailable, "billing": http.StatusOK}[sinkOf(r)]
+			})
+			both := settings{Source: brief.Source, Sinks: s.sinkAt("billing", "") + s.sinkAt("crm", "")}
+			standby := s.start(both)
+			standby.awaitRole(outboxsource.RoleRelaying)
+			s.must(standby.Stop())
+			s.insert(13, "e", "i")
+			a := s.start(both)
+			s.awaitAccepted(13)
+			s.must(a.Stop())
+
+			s.must(standby.Edit(s.sinkAt("crm", ""), ""))
+			s.wantText(standby.run("config", "check"), "rows of an outbox do not wait for the removed sink crm")
+			s.must(standby.Start())
+			s.awaitRows(0)
+			s.wantText(standby.fail("status", "--check"), "Sinks that were removed have lost 13 records")
+			s.until("no memory", func() bool { return s.sql(memories)[0] == "0" })
+			standby.run("acknowledge")
+			s.must(standby.Stop())
+			s.must(standby.Start())
+			standby.awaitRole(outboxsource.RoleRelaying)
+			standby.run("status", "--check")
+		},
+		"a sink that has had every row is removed without a loss": func(s *site) {
+			a := s.start(settings{Sinks: s.sinkAt("billing", "") + s.sinkAt("crm", "")})
+			s.insert(3, "e", "i")
+			s.awaitRows(0)
+			s.must(a.Stop())
+			s.insert(3, "later", "i")
+			s.must(a.Edit(s.sinkAt("crm", ""), ""))
+			s.must(a.Start())
+			s.awaitRows(0)
+			a.run("status", "--check")
 		},
 		"a repaired row goes only to the sink that lacks it": func(s *site) {
 			s.insert(3, "e", "1")

@@ -91,7 +91,7 @@ func previewLines(cfg *config.Config) (lines []string, err error) {
 			datadir.KeyName(id), missing[id])
 	}
 	change, err := inventory.PredictSinkChange(dir, plan, codec)
-	return append(lines, describeSinks(change)...), errors.Join(unmeasured, err)
+	return append(lines, describeSinks(change, len(cfg.Outboxes()) > 0)...), errors.Join(unmeasured, err)
 }
 
 // previewDeletion says which retained records a start or a reload with cfg deletes.

@@ -12,10 +12,14 @@ import (
 
 // describeSinks says what becomes of each sink and its records. It returns nothing if the sinks are those of the last
 // run, and every record goes where it would have gone.
-func describeSinks(change *inventory.SinkChange) (lines []string) {
+func describeSinks(change *inventory.SinkChange, hasOutbox bool) (lines []string) {
 	var removals []string
 	for _, r := range change.Removed {
 		removals = append(removals, describeRemoval(r, change.InLog[r.Name], change.Letters[r.Name])...)
+		if hasOutbox && r.HadCopies {
+			removals = append(removals, fmt.Sprintf("the rows of an outbox do not wait for the removed sink %s. Those that "+
+				"it lacks count as lost, so run weir drain wait before the restart", r.Name))
+		}
 	}
 	allAre := func(origin sinkplan.Origin) bool {
 		return !slices.ContainsFunc(change.Sinks, func(s sinkplan.Sink) bool { return s.Origin != origin })

@@ -37,6 +37,7 @@ func (ins *inputs) openSources(cfg config.Config, accepts func(source string) bo
 	env := intake.Environment{
 		Log: ins.storage.engine, Data: ins.storage.data, Logger: ins.log, Unlimited: ins.unlimited, Socket: cfg.Socket.Path,
 		FileLost: ins.storage.engine.NoteLostFile,
+		RowsLost: ins.storage.engine.NoteLostOriginals,
 		Accepts:  accepts,
 		Listens:  ins.watchListener,
 		Sandbox:  ins.sinks.sandbox,

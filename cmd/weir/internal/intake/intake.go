@@ -76,6 +76,8 @@ type Environment struct {
 	SinkFiles []string
 	// FileLost counts a tailed file that went away.
 	FileLost func()
+	// RowsLost implements outboxsource.Host.RowsLost.
+	RowsLost func(sink string, rows uint64)
 	// Accepts implements httpsource.Options.Ready for the source with that name.
 	Accepts func(source string) bool
 	// Listens is told of each listener of a source.

@@ -18,7 +18,7 @@ func openOutbox(h host, o outboxsource.Options) (opened, error) {
 	i := h.intake
 	s, err := outboxsource.New(o, outboxsource.Host{
 		Name: h.Name, Hostname: i.Hostname, Copies: h.Track(), Logger: i.Logger, StopTimeout: i.StopTimeout,
-		Data: i.Data, Sinks: h.OutboxSinks, IsPaused: h.IsPaused,
+		Data: i.Data, Sinks: h.OutboxSinks, IsPaused: h.IsPaused, RowsLost: i.RowsLost,
 	})
 	if err != nil {
 		return opened{}, err
