@@ -2,6 +2,7 @@ package opening
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -17,12 +18,15 @@ import (
 //	Forwards         it was acked, because the receiver computes the id from those bytes
 //	TakesRequests    Record.Request, and the body as it was sent
 //	neither          its items if it is OTLP, or else its body without compression, and Origin.Request
-func (t *Table) Wrap(next sinks.Sink) sinks.Sink { return t.WrapFor(next, nil) }
+func (t *Table) Wrap(next sinks.Sink) sinks.Sink { return t.WrapFor(next, nil, nil) }
 
-// WrapFor is like Wrap for a sink that may get the rows of an outbox. It rejects a row that lacks a value which the
-// sink reads.
-func (t *Table) WrapFor(next sinks.Sink, reads Reads) sinks.Sink {
+// WrapFor is like Wrap for a sink that may have rules, or get the rows of an outbox. It rejects a row that lacks a value
+// which the sink reads, and a stored record for which isInDoubt is true. Both functions may be nil.
+func (t *Table) WrapFor(next sinks.Sink, reads Reads, isInDoubt func(*record.Record) bool) sinks.Sink {
 	s := &sink{Sink: next, able: sinks.AbilitiesOf(next), reads: reads}
+	if s.able.TakesRequests || s.able.Forwards { // any other sink fails to open such a record
+		s.isInDoubt = isInDoubt
+	}
 	s.slots = [...]chan struct{}{make(chan struct{}, mediumSlots), t.largeSlot}
 	if !s.able.TakesRequests && !s.able.Forwards {
 		s.Sink = &itemSink{Sink: escaping{next}, typed: s.able.InfersTypes}
@@ -35,13 +39,17 @@ func (t *Table) WrapFor(next sinks.Sink, reads Reads) sinks.Sink {
 	return s
 }
 
+var errRulesInDoubt = errors.New("a rule of this sink has a field that weir cannot read in this record, because it cannot " +
+	"decompress the body or the column is too large: drop the record, or change the rule")
+
 type sink struct {
 	sinks.Sink
-	able    sinks.Abilities
-	reads   Reads
-	atHub   bool
-	slots   [2]chan struct{} // see lease
-	scratch sync.Pool
+	able      sinks.Abilities
+	reads     Reads
+	isInDoubt func(*record.Record) bool
+	atHub     bool
+	slots     [2]chan struct{} // see lease
+	scratch   sync.Pool
 }
 
 // scratch is the memory of one call.
@@ -115,6 +123,9 @@ func (s *sink) deliver(ctx context.Context, b sinks.Batch) []sinks.Outcome {
 	for i := range work.records {
 		work.records[i].Stored = &b.Records[i]
 		err := s.open(work.Opener, &work.records[i])
+		if err == nil && s.isInDoubt != nil && s.isInDoubt(&b.Records[i]) {
+			err = errRulesInDoubt
+		}
 		if err == nil {
 			continue
 		}

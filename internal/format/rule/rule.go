@@ -127,43 +127,54 @@ func textsOf(rules []Rule) (texts []string) {
 
 // Wants reports whether the sink wants a stored record.
 func (s *Set) Wants(stored *record.Record) bool {
-	isWanted, _ := s.judge(stored)
-	return isWanted
+	return s.judge(stored).isWanted
 }
+
+// IsInDoubt reports whether the sink wants a stored record only because a field of its rules cannot be read. It must make
+// a dead letter of such a record.
+func (s *Set) IsInDoubt(stored *record.Record) bool { return s.judge(stored).isInDoubt }
 
 // WhyNot returns the reason for which the sink does not want a stored record, or "" if it does.
 func (s *Set) WhyNot(stored *record.Record) string {
-	switch isWanted, exception := s.judge(stored); {
-	case isWanted:
+	switch v := s.judge(stored); {
+	case v.isWanted:
 		return ""
-	case exception != nil:
-		return "it matches " + exception.Text + " in except"
+	case v.exception != nil:
+		return "it matches " + v.exception.Text + " in except"
 	}
 	return "it matches no rule in only: " + strings.Join(textsOf(s.rules[:s.only]), ", ")
 }
 
-// judge also returns a rule of except that matches, or nil. The sink wants a record that cannot be opened or lacks a
-// column that was too large, and makes a dead letter of it. An unknown field must not pass for a mismatch. So a rule on
-// a body that cannot be read excludes nothing, but the rules on the head of its request still do.
-func (s *Set) judge(stored *record.Record) (isWanted bool, exception *Rule) {
+type verdict struct {
+	isWanted, isInDoubt bool
+	exception           *Rule // a rule of except that matches, or nil
+}
+
+// judge does not let an unknown field pass for a mismatch. So a record that cannot be opened or lacks a column that was too
+// large is in doubt. So is a request whose body cannot be read, unless the rules on its head decide.
+func (s *Set) judge(stored *record.Record) verdict {
 	if len(s.rules) == 0 {
-		return true, nil
+		return verdict{isWanted: true}
 	}
+	inDoubt := verdict{isWanted: true, isInDoubt: true}
 	r := *stored
 	err := s.open(&r)
 	hasOnlyHead := errors.Is(err, field.ErrOnlyHead)
 	if err != nil && !hasOnlyHead {
-		return true, nil
+		return inDoubt
 	}
 	opened := s.fields.Open(&r, 0)
 	if slices.ContainsFunc(s.names, opened.LeftOut) {
-		return true, nil
+		return inDoubt
 	}
 	judged := s.judged.Add(1)
 	isSelected := s.only == 0
+	var mayBeSelected, mayBeExcepted bool
+	var exception *Rule
 	for i := range s.rules { // each of them, so that Unmatched is right
 		if hasOnlyHead && s.rules[i].Fields.NeedsBody() {
-			isSelected = isSelected || i < s.only
+			mayBeSelected = mayBeSelected || i < s.only
+			mayBeExcepted = mayBeExcepted || i >= s.only
 			continue
 		}
 		if !s.rules[i].matches(opened) {
@@ -176,7 +187,10 @@ func (s *Set) judge(stored *record.Record) (isWanted bool, exception *Rule) {
 			exception = &s.rules[i]
 		}
 	}
-	return isSelected && exception == nil, exception
+	if exception != nil || !isSelected && !mayBeSelected {
+		return verdict{exception: exception}
+	}
+	return verdict{isWanted: true, isInDoubt: !isSelected || mayBeExcepted}
 }
 
 // A rule is unmatched if none of the first records has matched it, or none of the recent ones.

@@ -113,7 +113,8 @@ func (set *sinkSet) openSink(s *config.Sink, v *delivery) (sinks.Sink, error) {
 	if able.Backlog != nil {
 		able.Backlog(0) // an edge connects at its first report; the next status has the figure
 	}
-	wrapped := set.storage.records.WrapFor(sink, set.readsColumn(s.Name))
+	isInDoubt := func(r *record.Record) bool { return v.rules.Load().IsInDoubt(r) }
+	wrapped := set.storage.records.WrapFor(sink, set.readsColumn(s.Name), isInDoubt)
 	return keepReloader(wrapped, sink), nil
 }
 

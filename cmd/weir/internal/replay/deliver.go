@@ -57,7 +57,7 @@ func (p *Plan) Deliver(ctx context.Context, to Delivery) (Result, error) {
 	to.Drain.MaxAge = 0  // they are old on purpose
 	to.Drain.SourceSet = p.routings.candidates()
 	to.Drain.OpenRecord = p.records.ForFields()
-	to.Sink = p.records.WrapFor(to.Sink, to.Reads)
+	to.Sink = p.records.WrapFor(to.Sink, to.Reads, p.isInDoubt)
 
 	var r Result
 	var itemsDiscarded uint64
