@@ -34,17 +34,27 @@ func (a *address) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&a.socket, "socket", cmp.Or(os.Getenv("WEIR_SOCKET"), socketpath.Default()),
 		"path of the daemon's socket (default from WEIR_SOCKET, WEIR_CONFIG or WEIR_DATA_DIR)")
+	daemon := setting.Source{Env: os.Environ(), Flags: map[string]string{}}
+	load := func() error {
+		cfg, err := config.LoadWithoutDelivery(daemon)
+		a.socket = cfg.Socket.Path
+		return err
+	}
 	f.Func("data-dir", "the daemon's data directory, if the socket is in it", func(dir string) error {
+		daemon.Flags["wab.dir"] = dir
+		if f.Changed("config") {
+			return load()
+		}
 		a.socket = socketpath.In(dir)
 		return nil
 	})
 	f.Func("config", "the daemon's configuration file, which says where the socket is", func(file string) error {
-		cfg, err := config.LoadWithoutDelivery(setting.Source{File: file, Env: os.Environ()})
-		a.socket = cfg.Socket.Path
-		return err
+		daemon.File = file
+		return load()
 	})
 	naming := []string{"socket", "data-dir", "config"}
-	cmd.MarkFlagsMutuallyExclusive(naming...)
+	cmd.MarkFlagsMutuallyExclusive("socket", "data-dir")
+	cmd.MarkFlagsMutuallyExclusive("socket", "config")
 	cmd.PreRun = func(*cobra.Command, []string) {
 		a.named = os.Getenv("WEIR_SOCKET") != "" || slices.ContainsFunc(naming, f.Changed)
 	}

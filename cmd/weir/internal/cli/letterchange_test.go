@@ -40,3 +40,7 @@ func TestDropSparesRequeuedRecordsWhileTheDaemonIsStopped(t *testing.T) {
 		t.Error(&out)
 	}
 }
+
+func TestAnEmptySinkNameDoesNotSelectAllLetters(t *testing.T) {
+	wantOutput(t, 2, "--sink-name is empty", "deadletter", "drop", "--all", "--yes", "--sink-name", "", "--data-dir", t.TempDir())
+}

@@ -27,7 +27,7 @@ func filterFlags(cmd *cobra.Command) func() (admin.LetterFilter, error) {
 		`select those that last failed at or after a time, like 2h, 14:00 or "2026-12-29 14:00"`)
 	until := flags.String("until", "", "select those that last failed before a time")
 	return func() (_ admin.LetterFilter, err error) {
-		for _, name := range []string{"key", "reason", "contains", "since", "until"} {
+		for _, name := range []string{"sink-name", "key", "reason", "contains", "since", "until"} {
 			if flags.Changed(name) && flags.Lookup(name).Value.String() == "" { // probably an unset variable
 				return f, command.Usage(fmt.Errorf("--%s is empty: give it a value, or leave it out", name))
 			}
