@@ -26,6 +26,7 @@ import (
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/delivery/deliverylog"
+	"github.com/weir-agent/weir/internal/delivery/host"
 	"github.com/weir-agent/weir/internal/storage/segment"
 	"github.com/weir-agent/weir/sinks"
 	"github.com/weir-agent/weir/wab"
@@ -129,7 +130,7 @@ func Open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
 }
 
 func open(dir string, sink sinks.Sink, o Options) (*Queue, error) {
-	if err := o.check(); err != nil {
+	if err := cmp.Or(o.check(), host.CheckSink(sink)); err != nil {
 		return nil, err
 	}
 	o.Timeout = min(o.Timeout, longestTimeout)

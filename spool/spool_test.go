@@ -446,6 +446,17 @@ func (c *closeCounter) Close() error {
 	return nil
 }
 
+type sinkWithInOrder struct{ sinks.Sink }
+
+func (sinkWithInOrder) InOrder() bool { return true }
+
+func TestASinkThatAsksForOrderInVainIsRefused(t *testing.T) {
+	_, err := spool.Open(t.TempDir(), sinkWithInOrder{sinks.Func(new(receiver).send)}, spool.Options{})
+	if err == nil || !strings.Contains(err.Error(), "a method Abilities") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestOpenExplainsWhatItRefuses(t *testing.T) {
 	taken, free := t.TempDir(), filepath.Join(t.TempDir(), "data")
 	open(t, taken, &receiver{}, spool.Options{})
