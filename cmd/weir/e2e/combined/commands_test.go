@@ -203,7 +203,8 @@ func (h *history) checkReplayStatus(r rule, d *destination, status int, output s
 	for problem := range strings.SplitSeq(strings.TrimSpace(problems), "\n") {
 		isConflict := h.hasMerged && strings.Contains(problem, "another data directory")
 		lostRace := r == replaySucceeds && strings.Contains(problem, "deleted during the replay")
-		leavesDeadLetters := r == replaySucceeds && strings.Contains(problem, "which the daemon does not retry")
+		leavesDeadLetters := r == replaySucceeds && strings.Contains(problem, "which the daemon does not retry") &&
+			h.stateOf(h.status(), d).DeadLetters.Records > 0
 		if !isConflict && !lostRace && !leavesDeadLetters {
 			h.fail("exit", "the replay to the sink %s failed, although its endpoint is healthy:\n%s", d.name, output)
 		}

@@ -51,7 +51,7 @@ func (h *history) checkExitStatus(status int) {
 	switch mayFail := isTemporary || h.settings["fail_if_undelivered"] != ""; {
 	case status == 0 && h.handsOff():
 		h.wantMissingInBucket("weir has exited with status 0 after a hand-off")
-	case status == 1 && strings.Contains(h.daemon.Log.String(), "the hand-off is incomplete"):
+	case status == 1 && h.hadDiskFault && strings.Contains(h.daemon.Log.String(), "the hand-off is incomplete"):
 	case status == 0 && mayFail:
 		h.wantNothingMissing("weir has exited with status 0 despite fail_if_undelivered or a temporary disk")
 	case status == 0, status == 1 && mayFail:

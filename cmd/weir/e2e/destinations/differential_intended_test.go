@@ -17,7 +17,7 @@ var intendedDifferences = []struct {
 	},
 	{
 		"exits with status 1 if records are dead", "/(table|documented)/",
-		`^(\+\d+) exit 1: drain wait$`, "$1 exit 0: drain wait",
+		`^(\+\d+) exit 1: (drain wait with dead letters)$`, "$1 exit 0: $2",
 	},
 	{
 		"now selects the sink if `sink.type` is not set", "/commands",

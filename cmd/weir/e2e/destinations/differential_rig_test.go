@@ -99,8 +99,11 @@ func (r *releaseRig) withServer(name string, observe func(sink string, ask pairQ
 }
 
 func (r *releaseRig) sinkSection(settings, paths string) string {
-	const section = "[drain]\nlinger = '10ms'\n[sink]\ntype = %q\npaths = [%s]\n[sink.%[1]s]\n%[3]s\n"
-	return fmt.Sprintf(section, r.sink.kind, paths, settings)
+	drain := "[drain]\nlinger = '10ms'\n"
+	if r.sink.title == "Elasticsearch" { // the first document with a field decides which later ones the server rejects
+		drain += "max_in_flight = 1\n"
+	}
+	return drain + fmt.Sprintf("[sink]\ntype = %q\npaths = [%s]\n[sink.%[1]s]\n%[3]s\n", r.sink.kind, paths, settings)
 }
 
 func (r *releaseRig) chooseSources(program, sink string) {
@@ -169,10 +172,15 @@ func (r *releaseRig) deliver(program, sink string, ask pairQuery) facts {
 		}
 		return st.Settled()
 	})
-	seen := slices.Concat(r.storing, r.deadLetters())
+	letters := r.deadLetters()
+	seen := slices.Concat(r.storing, letters)
+	situation := ""
+	if len(letters) > 0 {
+		situation = " with dead letters"
+	}
 	// The strict wait would not end if a tailed line is unfinished. The first wait leaves it nothing else to wait for.
 	for _, command := range []string{"drain wait", "drain wait --strict --timeout 1ns", "status --check=warn", "health"} {
-		seen = append(seen, exitFact(command, r.weir.Command(strings.Fields(command)...)))
+		seen = append(seen, exitFact(command+situation, r.weir.Command(strings.Fields(command)...)))
 	}
 	arrived := strings.FieldsFunc(ask(true), func(c rune) bool { return c == '\n' })
 	if len(arrived) == 0 {
