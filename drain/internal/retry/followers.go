@@ -8,6 +8,7 @@ import (
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/pace"
 	"github.com/weir-agent/weir/drain/internal/schedule"
+	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/internal/delivery/order"
 )
 
@@ -90,6 +91,11 @@ func (k *keyOrder) extend(c *attempt, room pace.Size) {
 		return true
 	})
 	sort.Sort(inLogOrder{c})
+}
+
+// isFiltered is never true for a requeued letter, because somebody has asked for that one to be sent.
+func isFiltered(s *send.Sender, letter *deadletter.Letter) bool {
+	return letter.Kind() != deadletter.Requeued && !s.Rules.Wants(&letter.Record)
 }
 
 // inLogOrder sorts the letters of a call as a sinks.Batch has them.

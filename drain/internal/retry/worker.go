@@ -202,11 +202,6 @@ func (w *worker) filter(l *lane, entries []*entry, letters []*deadletter.Letter,
 	return found
 }
 
-// isFiltered is never true for a requeued letter, because somebody has asked for that one to be sent.
-func isFiltered(s *send.Sender, letter *deadletter.Letter) bool {
-	return letter.Kind() != deadletter.Requeued && !s.Rules.Wants(&letter.Record)
-}
-
 // expire gives up the letters that are backlog and too old, and reports whether there were any.
 func (w *worker) expire(l *lane, entries []*entry, letters []*deadletter.Letter, now time.Time) (expired bool) {
 	for i, letter := range letters {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/drain/internal/lane"
 	"github.com/weir-agent/weir/drain/internal/retry"
 	"github.com/weir-agent/weir/drain/internal/route"
@@ -139,6 +140,36 @@ func (w *pending) expire(p *subBatch, now time.Time) bool {
 	}
 	w.reporter.Expired(p.Len() - kept.Len())
 	w.keepOnly(p, kept, tally.Expired)
+	return true
+}
+
+// storeKnownFailures moves those records of p to the store whose source knows that they are parked or dead at this
+// sink. It reports whether it has replaced p.
+func (w *pending) storeKnownFailures(p *subBatch, now time.Time) bool {
+	if p.stage != ready || p.overflowed {
+		return false
+	}
+	known := w.sender.KnownFailures(p.Records)
+	if known == nil {
+		return false
+	}
+	var indexes []int
+	var letters []deadletter.Letter
+	for i, failure := range known {
+		if failure == nil {
+			continue
+		}
+		indexes = append(indexes, i)
+		letter := deadletter.Letter{
+			Record: p.Records[i], Shard: p.Shard, Reason: failure.Reason, Status: failure.Status, Attempts: 1, Died: now,
+		}
+		if failure.IsParked {
+			letter = letter.As(deadletter.Failed)
+		}
+		letters = append(letters, letter)
+	}
+	others := p.part(p.Filter(func(i int) bool { return known[i] == nil }))
+	w.outbox.replace(p, p.cut(p.Pick(indexes), storing, letters), others)
 	return true
 }
 

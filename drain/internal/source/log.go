@@ -82,6 +82,10 @@ func (l *Log) reader(from wab.Position) *shardReader {
 	return r
 }
 
+func (l *Log) ruleReader(from wab.Position) *ruleReader {
+	return &ruleReader{shardReader: l.reader(from), rules: l.config.Rules}
+}
+
 // Confirm hands a checkpoint to the shard, which saves it within its cursor interval. It does no I/O.
 func (l *Log) Confirm(c Checkpoint) {
 	newest := c.Cursor

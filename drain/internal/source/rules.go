@@ -38,10 +38,6 @@ type ruleReader struct {
 	count     uint64       // of all filtered records
 }
 
-func (l *Log) ruleReader(from wab.Position) *ruleReader {
-	return &ruleReader{shardReader: l.reader(from), rules: l.config.Rules}
-}
-
 // Others counts the records that were left out.
 func (r *ruleReader) Others() uint64 { return r.shardReader.Others() + r.count }
 
