@@ -99,8 +99,8 @@ func TestBrowser(t *testing.T) {
 	reader := strings.TrimSpace(weidatest.Run(t, nil, "token", tokenFile).Out)
 	token, err := os.ReadFile(tokenFile)
 	weidatest.Succeed(t, err)
-	b := startWebBroker(t, fmt.Sprintf("origins = [%q]\nwebtransport = true\n%sconsume = [%q]\n", site, openQueue,
-		reader))
+	b := startWebBroker(t, fmt.Sprintf("origins = [%q]\nwebtransport = true\n%spublish = ['*']\nconsume = [%q]\n",
+		site, openQueue, reader))
 	key, err := weida.ParseFingerprint(b.key)
 	weidatest.Succeed(t, err)
 	front, page := startNginx(t, b.plain), openTab(t, b.web, key)
