@@ -170,6 +170,18 @@ func TestADiscardEndsARemovedSinkAndCountsItsRecordsAsLost(t *testing.T) {
 	})
 }
 
+func TestADiscardThatCannotBeCountedKeepsTheRecords(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		healthy, _ := withBacklog(w)
+		restartWith(w, healthy)
+		w.inject(vfstest.Fault{Kinds: vfstest.WriteAt, Name: "shard_00/cursor*", Sticky: true, Err: syscall.EIO})
+		if _, err := w.engine.DiscardRemoved(w.engine.Removed[0]); err == nil {
+			w.t.Error("the discard has succeeded")
+		}
+		w.wantRemoved(8, 0, true)
+	})
+}
+
 func TestARemovedSinkThatWasAllowedToSkipGivesUpAtOnce(t *testing.T) {
 	simulate(t, 1, func(w *world) {
 		healthy, down := withBacklog(w)

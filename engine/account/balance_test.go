@@ -399,7 +399,7 @@ func TestLossesOutliveTheirSink(t *testing.T) {
 	removed.Count(tally.Files, 9)
 	removed.play("expire 1, reject 2, vanish 2, stop")
 	successor.TakeOver(map[int]cursorfile.State{0: removed.cursor.stored})
-	successor.play("save, crash")
+	successor.play("crash")
 	want := tally.Counts{tally.OfFormerSinks: 2, tally.Items: 7, tally.Files: 9}
 	if _, losses := successor.Balance(nil); losses.Counts != want {
 		t.Errorf("got %v, want %v", losses.Counts, want)
