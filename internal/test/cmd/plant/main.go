@@ -148,6 +148,7 @@ func possibleBugs(o options) ([]bug, error) {
 // testedThrough has the packages whose tests run much of another package's code.
 var testedThrough = map[string][]string{
 	"weida":                      {"weida/queue"},
+	"drain/internal/source":      {"engine"},
 	"engine/account":             {"engine", "engine/handoff"},
 	"engine/tracking":            {"engine"},
 	"internal/system/s3client":   {"sinks/s3sink"},
