@@ -161,7 +161,7 @@ func (s *sim) unblocked() []int {
 // dropBad drops the letter of a bad record.
 func (s *sim) dropBad(id record.ID) {
 	n := slices.IndexFunc(s.e.records, func(r *simRecord) bool { return r.id == id })
-	if n < 0 { // This letter only fills the store. Under never_overtake, it blocks the records without a key.
+	if n < 0 { // This letter only fills the store.
 		_, _ = s.dead.Drop(s.t.Context(), id) // The operator tries again if the disk fails.
 		return
 	}

@@ -22,10 +22,11 @@ import (
 
 // keptMixedSeeds are mixed histories that have found a fault, or that reach a rare case.
 var keptMixedSeeds = []uint64{
-	83,  // a hub asks for order while new records are ready
-	110, // a busy key has no room left in the store
-	117, // the store fails as a slow call moves; a stop follows the repair of the store
-	271, // two saves of the cursor are torn
+	83,        // a hub asks for order while new records are ready
+	110,       // a busy key has no room left in the store
+	117,       // the store fails as a slow call moves; a stop follows the repair of the store
+	271,       // two saves of the cursor are torn
+	440922704, // dead letters fill half of the store under never_overtake
 }
 
 // TestSimulationOfMixedFeatures has each way to order records meet failing disks, expiry, rate limits, pauses, discards
@@ -133,8 +134,8 @@ func newMixed(t *testing.T, seed uint64, o ordering) *mixed {
 }
 
 func (m *mixed) keyOfRecord(n int) int {
-	if isBallast := n < 0; isBallast {
-		return 0
+	if isBallast := n < 0; isBallast { // without a key, it would block the records that have none
+		return firstQuietKey + 200
 	}
 	m.keysMu.Lock()
 	defer m.keysMu.Unlock()

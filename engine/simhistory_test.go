@@ -92,6 +92,7 @@ func TestEngineHistories(t *testing.T) {
 func TestHistoriesThatFoundABug(t *testing.T) {
 	testtier.Extended(t)
 	for name, seed := range map[string]uint64{
+		"new rules leave out the repeats after a crash":        440923734,
 		"damage at the end of a retired segment":               33942431,
 		"damage at the end of a segment without its footer":    1002446,
 		"a sink loses only unused numbers while a key is gone": 9000193,

@@ -257,6 +257,14 @@ func (w *world) arriveLocked(p *endpoint, e *event) {
 	p.latest[e.key] = e.number
 }
 
+// isStale reports whether a key has been taken back to an earlier event, as a crash may do, and a later one has not
+// arrived again. That is right only if a change of the rules has since left out each later one.
+func (w *world) isStale(p *endpoint, key int) bool {
+	return slices.ContainsFunc(w.events[p.latest[key]+1:p.newest[key]+1], func(e *event) bool {
+		return e.key == key && p.arrived[e.number] && e.class()&p.changed == 0
+	})
+}
+
 // checkRepeatLocked holds the rule that a sink gets nothing twice, whatever changes of sinks it has lived through. A
 // fault excuses only the events that were pushed before it ended.
 func (w *world) checkRepeatLocked(p *endpoint, e *event) {
@@ -400,7 +408,7 @@ func (w *world) checkIdleLocked(p *endpoint, b account.Balance) {
 		want(givenUp <= p.deselected || mayCountOthers, "loss without a cause")
 		want(p.discardedAsRemoved == 0 || w.period.hadFault, "not renamed")
 		for key, number := range p.latest {
-			want(number == p.newest[key], fmt.Sprintf("stale key: %d ends on %d, not %d", key, number, p.newest[key]))
+			want(!w.isStale(p, key), fmt.Sprintf("stale key: %d ends on %d, not %d", key, number, p.newest[key]))
 		}
 	}
 	if w.relay != nil && !mayBeInexact {
