@@ -556,6 +556,7 @@ func TestAFailedUploadIsNotOvertaken(t *testing.T) {
 		copied := int(owner.status().CopiedRecords)
 		w.setWeather(down) // The oracle expects no copies from a bucket that fails.
 		owner.kill()
+		time.Sleep(time.Second) // A request that began at the kill must still meet the failure.
 
 		w.locked(func() { w.bucket.failsUpload = nil })
 		w.setWeather(fine)
