@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-agent/weir/drain"
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -129,6 +130,7 @@ func TestAnOutageKeepsOneOversizedRecordInMemory(t *testing.T) {
 }
 
 func TestAnOutageKeepsFewLargeRecordsOfDifferentKeysInMemory(t *testing.T) {
+	testtier.Extended(t)
 	deterministically(t, func(t *testing.T) {
 		c := simConfig{shards: 1, opts: drain.Options{BatchBytes: 1 << 20}}
 		e := &simEndpoint{latency: 30 * ms, outage: &sim500}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/engine/tracking"
 	"github.com/weir-agent/weir/internal/delivery/threshold"
 	"github.com/weir-agent/weir/internal/storage/tally"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/sinks"
 )
 
@@ -46,6 +47,7 @@ func wantCounts(w *world, delivered, filtered int64) {
 }
 
 func TestFilteredRecordsLeaveNeitherSpansNorManyHolesInAnOutage(t *testing.T) {
+	testtier.Extended(t)
 	for name, o := range map[string]drain.Options{"unordered": {}, "keyed": {OrderKey: "{.key}"}} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 1, func(w *world) {

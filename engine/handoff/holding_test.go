@@ -106,6 +106,7 @@ func TestAnAdopterThatCannotDeliverGivesWayToOneThatCan(t *testing.T) {
 }
 
 func TestAnAdopterWithoutProgressHoldsFewBacklogsAndKeepsTrying(t *testing.T) {
+	testtier.Extended(t)
 	simulate(t, 1, func(w *world) {
 		for range 10 {
 			w.leave(func(p *pod) { p.push(5) })

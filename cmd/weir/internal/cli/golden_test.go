@@ -29,6 +29,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/inventory"
 	"github.com/weir-agent/weir/internal/setting"
 	"github.com/weir-agent/weir/internal/test/launchtest"
+	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/wab"
 )
 
@@ -129,6 +130,7 @@ func TestGoldenDirectoriesOpenWhole(t *testing.T) {
 // The releases that wrote these directories would go on to copy or move letters between the sinks. Each record now stays
 // with the sink that has it.
 func TestGoldenDirectoriesWithAChangeOfSinksOpenWhole(t *testing.T) {
+	testtier.Extended(t)
 	type arrivals = map[string]int // by sink
 	for name, c := range map[string]struct {
 		removed string

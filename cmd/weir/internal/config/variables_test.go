@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/internal/setting"
+	"github.com/weir-agent/weir/internal/test/testtier"
 )
 
 func TestAnEmptyVariableTurnsNoProtectionOff(t *testing.T) {
@@ -76,6 +77,7 @@ func TestAVariableInAPathOrAnAddressIsRefused(t *testing.T) {
 }
 
 func TestNoErrorRepeatsTheValueOfAVariable(t *testing.T) {
+	testtier.Extended(t)
 	var set setting.Set
 	new(Config).Declare(&set)
 	variables := []string{"WEIR_SINK", "WEIR_SINK_URL", "WEIR_DATA_DIR", "WEIR_CONFIG_TEXT"}
