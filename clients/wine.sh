@@ -43,7 +43,7 @@ connects() { # PROGRAM ARGUMENT...
 check_python() {
 	cp -R "$clients"/python/{src,tests,pyproject.toml,README.md} .
 	python3 -m venv backend
-	backend/bin/pip install --quiet --disable-pip-version-check --target flit flit_core==3.12.0
+	backend/bin/pip install --quiet --disable-pip-version-check --target flit flit_core==4.2.0
 	PYTHONPATH=flit windows python.exe -m flit_core.wheel
 	PYTHONPATH=$(echo dist/*.whl)
 	export PYTHONPATH

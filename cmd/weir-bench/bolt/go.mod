@@ -1,6 +1,6 @@
 module github.com/weir-agent/weir/cmd/weir-bench/bolt
 
-go 1.26
+go 1.27.0
 
 require (
 	go.etcd.io/bbolt v1.5.0 // indirect

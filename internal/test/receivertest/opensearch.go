@@ -20,7 +20,7 @@ var openSearchMain string
 func OpenSearch(t testing.TB) *Receiver {
 	t.Helper()
 	jars := Cached(t, "opensearch")
-	java := sinktest.Program(t, "java", "Debian: apt-get install openjdk-17-jdk-headless")
+	java := sinktest.Program(t, "java", "a JDK of Java 25")
 	r := newReceiver(t)
 	_, port, err := net.SplitHostPort(r.Address)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 func TestATestThatNeedsLinuxIsAnErrorOnMacOS(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for name, text := range map[string]string{
-		"go.mod":     "module example\n\ngo 1.26\n",
+		"go.mod":     "module example\n\ngo 1.27\n",
 		"p.go":       "package p\n",
 		"p_linux.go": "package p\n\nfunc epoll() {}\n",
 		"p_test.go":  "package p\n\nfunc helper() { epoll() }\n",
