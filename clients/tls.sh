@@ -51,8 +51,7 @@ by_argument() { # the same, and the variables say the opposite
 	TLS_CA="$tmp/$1.pem" TLS_CERT="$tmp/$2-app.pem" TLS_KEY="$tmp/$2-app.key" as $opposite $opposite "${@:3}"
 }
 as ours ours "$@"
-# Node 20 only warns about an address as the server's name, which later versions reject.
-WEIR_SOCKET="weir+tls://127.0.0.1:$port" NODE_OPTIONS=--throw-deprecation as ours ours "$@"
+WEIR_SOCKET="weir+tls://127.0.0.1:$port" as ours ours "$@"
 untrusted=("as ours theirs" "as theirs ours")
 if [ "${ARGUMENTS:-}" = 1 ]; then
 	by_argument ours ours "$@"

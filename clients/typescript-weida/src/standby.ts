@@ -13,8 +13,8 @@ const RECENTLY = 1;
 
 /** Returns a random group code. */
 export function newGroup(): bigint {
-  // Node 18 has no global crypto, and the code must only differ from those of other consumers.
-  return (GROUP_PREFIX << GROUP_BITS) | BigInt(Math.floor(Math.random() * 2 ** Number(GROUP_BITS)));
+  const random = crypto.getRandomValues(new BigUint64Array(1))[0]!;
+  return (GROUP_PREFIX << GROUP_BITS) | BigInt.asUintN(Number(GROUP_BITS), random);
 }
 
 interface Member {

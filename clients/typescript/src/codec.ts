@@ -20,7 +20,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { crc32 } from "./crc32.js";
+import { crc32 } from "node:zlib";
 
 export const WIRE_VERSION = 1;
 export const HEADER_BYTES = 16;

@@ -47,10 +47,9 @@ export class Round {
   join(request: Request<Coordinate>, signal: AbortSignal | undefined): Promise<Coordinate | undefined> {
     this.#callers++;
     this.#bytes += request.frame.length;
-    let call: Call;
-    const result = new Promise<Coordinate | undefined>((resolve, reject) => {
-      this.#calls.push((call = { request, resolve, reject }));
-    });
+    const { promise: result, resolve, reject } = Promise.withResolvers<Coordinate | undefined>();
+    const call: Call = { request, resolve, reject };
+    this.#calls.push(call);
     const leave = () => {
       call.reject(signal?.reason);
       if (!this.#sent) this.#calls = this.#calls.filter((other) => other !== call);

@@ -6,7 +6,6 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import * as codec from "../src/codec.js";
 import { Durability, MessageType, Reason, type RequestType } from "../src/codec.js";
-import { crc32, nativeCrc32, tableCrc32 } from "../src/crc32.js";
 import { frame } from "./fake.js";
 
 interface Code {
@@ -60,16 +59,6 @@ test("a reply must match its request and respect its type's size limit", () => {
         else assert.equal(decode().payloadBytes, length);
       }
     }
-  }
-});
-
-test("both CRC implementations match zlib", () => {
-  assert.equal(tableCrc32(Buffer.from("123456789")), 0xcbf43926);
-  assert.equal(tableCrc32(new Uint8Array()), 0);
-  for (const length of [1, 12, 127, 128, 1000]) {
-    const bytes = randomBytes(length);
-    assert.equal(crc32(bytes), tableCrc32(bytes));
-    if (nativeCrc32 !== undefined) assert.equal(nativeCrc32(bytes), tableCrc32(bytes));
   }
 });
 
