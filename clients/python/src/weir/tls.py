@@ -50,6 +50,8 @@ def connect(address: str, ssl_context: ssl.SSLContext | None = None) -> socket.s
 
 def _context_from_environment() -> ssl.SSLContext:
     context = ssl.create_default_context(cafile=os.environ.get("WEIR_TLS_CA") or None)
+    # Like the other clients, accept a CA without the key usage extension, which "openssl req -x509" omits.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.load_cert_chain(os.environ.get("WEIR_TLS_CERT", ""), os.environ.get("WEIR_TLS_KEY") or None)
     return context
