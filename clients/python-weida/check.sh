@@ -8,11 +8,6 @@ export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
 export WEIDA_BIN="${WEIDA_BIN:-$(dirname "$WEIR_BIN")/weida}"
 export INTEROP_BIN="${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/weir/interop}/debug/interop"
 
-if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
-	echo "skipped: the package needs Python 3.11 or later" >&2
-	[ "${CI:-}" != true ]
-	exit
-fi
 if ! cmp -s pyproject.toml .venv/installed; then
 	python3 -m venv --clear .venv
 	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --editable '.[test]'

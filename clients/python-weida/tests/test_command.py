@@ -98,5 +98,10 @@ def test_certificates_of_an_authority(processes):
             weida.Requester(url.replace("127.0.0.1", "localhost"), identity=client, trust=trust)
         with pytest.raises(weida.ConnectError, match="TLS"):  # a certificate for another purpose
             weida.Requester(url, identity=host, trust=trust)
+        stranger = openssl("stranger", "-addext", "subjectAltName=IP:127.0.0.1")  # the CA has not signed it
+        with pytest.raises(weida.ConnectError, match="TLS"):
+            weida.Requester(url, identity=stranger, trust=trust)
+        with pytest.raises(weida.UntrustedError):
+            weida.Requester(url, identity=client, trust=weida.Trust(ca_file=processes.directory / "stranger.crt"))
         refused = processes.weida("request", url, "--trust-ca", "ca.crt", "--data", "x", check=False)
         assert refused.returncode == 1 and not refused.stdout

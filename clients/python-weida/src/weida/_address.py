@@ -1,7 +1,5 @@
 """Addresses (docs/weida/protocol.md, "Addresses")."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

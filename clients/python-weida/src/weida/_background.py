@@ -1,7 +1,5 @@
 """The thread that runs the connections of all blocking endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import functools
@@ -9,11 +7,9 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from ._errors import ClosedError
-
-T = TypeVar("T")
 
 
 class Background:
@@ -24,7 +20,7 @@ class Background:
         self._loop = asyncio.new_event_loop()
         threading.Thread(target=self._loop.run_forever, name="weida", daemon=True).start()
 
-    def start(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
         if os.getpid() != self._pid:
             work.close()
             raise ClosedError("the endpoint belongs to the parent process: create another after fork")
@@ -36,14 +32,14 @@ class Background:
             raise RuntimeError("a future's callback must not call an endpoint, because it runs on their thread")
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         future = self.start(work)
         try:
             return future.result()
         finally:
             future.cancel()  # after Ctrl-C
 
-    def call(self, function: Callable[[], T]) -> T:
+    def call[T](self, function: Callable[[], T]) -> T:
         async def work() -> T:
             return function()
 
@@ -53,7 +49,7 @@ class Background:
 background = functools.cache(Background)  # by process, because a fork has no threads
 
 
-class Twin(Generic[T]):
+class Twin[T]:
     """The blocking twin of an object that lives on the background thread."""
 
     _thread: Background

@@ -1,7 +1,5 @@
 """The copies that a publisher or a bus member has for one peer. Their sender never waits."""
 
-from __future__ import annotations
-
 import collections
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ One background thread runs the connections of all of them, so they stay alive wh
 computes or sleeps.
 """
 
-from __future__ import annotations
-
 import abc
 import asyncio
 import concurrent.futures
@@ -13,7 +11,7 @@ import contextlib
 import os
 from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from ._background import Background, background
 from ._blocking_streams import Exchange, Reader, Writer
@@ -29,13 +27,11 @@ from ._survey import Answer, AsyncSurveyor
 from ._trace import Trace
 from ._waiting import Signal
 
-T = TypeVar("T")
-D = TypeVar("D", bound=_Dialler)
 _MAX_SUBMITTED = 256
 _MAX_SUBMITTED_BYTES = 16 << 20
 
 
-class _Blocking(Generic[D]):
+class _Blocking[D: _Dialler]:
     _kind: type[D]
     _inner: D
 
@@ -77,7 +73,7 @@ class _Blocking(Generic[D]):
             self.close()
 
 
-def _next(recv: Callable[[], T]) -> T:
+def _next[T](recv: Callable[[], T]) -> T:
     try:
         return recv()
     except ClosedError:

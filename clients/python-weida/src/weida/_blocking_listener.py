@@ -1,12 +1,10 @@
 """The blocking twins of a listener and its endpoints."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Iterable
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from ._background import Twin, background
 from ._blocking import BlockingReceiver, BlockingSender
@@ -21,9 +19,6 @@ from ._oneway import Receiver, Sender
 from ._pair import AsyncBoundPair
 from ._publisher import AsyncPublisher
 from ._trace import Trace
-
-A = TypeVar("A")
-R = TypeVar("R")
 
 
 class Listener:
@@ -59,7 +54,7 @@ class Listener:
     def url(self, path: str) -> str:
         return self._inner.url(path)
 
-    def _on_threads(self, handler: Callable[[A], R], concurrency: int) -> Callable[[A], Awaitable[R]]:
+    def _on_threads[A, R](self, handler: Callable[[A], R], concurrency: int) -> Callable[[A], Awaitable[R]]:
         pool = HandlerPool(concurrency)
         self._pools.append(pool)
 

@@ -1,7 +1,5 @@
 """The blocking twins of the messages in parts."""
 
-from __future__ import annotations
-
 import io
 from types import TracebackType
 from typing import BinaryIO, Self, cast

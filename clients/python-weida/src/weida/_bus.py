@@ -1,7 +1,5 @@
 """A member of a bus: a full mesh in which each member binds a path and dials the others."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from typing import Self

@@ -4,8 +4,6 @@ General decoders accept what the protocol forbids, such as tags and unordered ke
 report it. Headers are encoded with cbor2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 UINT, BYTES, TEXT, ARRAY, MAP, _TAG, _SIMPLE = 0, 2, 3, 4, 5, 6, 7

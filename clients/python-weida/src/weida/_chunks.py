@@ -1,7 +1,5 @@
 """The chunks of a Unix socket, without I/O (docs/weida/protocol.md, "Local connections")."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The dialling sides of request and reply, push and pull, and publish and subscribe."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

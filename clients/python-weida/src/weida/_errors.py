@@ -1,7 +1,5 @@
 """The errors. Each says whether the operation may have had an effect."""
 
-from __future__ import annotations
-
 
 class WeidaError(Exception):
     """The base of this package's errors."""

@@ -4,14 +4,8 @@ A Reader cannot be a file itself: its read() returns one part, which a caller su
 the whole message.
 """
 
-from __future__ import annotations
-
 import io
-from collections.abc import Callable
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from _typeshed import ReadableBuffer, WriteableBuffer
+from collections.abc import Buffer, Callable
 
 
 class ReadingFile(io.RawIOBase):
@@ -24,7 +18,7 @@ class ReadingFile(io.RawIOBase):
     def readable(self) -> bool:
         return True
 
-    def readinto(self, buffer: WriteableBuffer) -> int:
+    def readinto(self, buffer: Buffer) -> int:
         view = memoryview(buffer).cast("B")
         data = self._read_or_close(len(view)) if view else b""
         view[: len(data)] = data
@@ -56,7 +50,7 @@ class WritingFile(io.BufferedIOBase):
     def writable(self) -> bool:
         return True
 
-    def write(self, buffer: ReadableBuffer) -> int:
+    def write(self, buffer: Buffer) -> int:
         if self.closed:
             raise ValueError("write to a closed file")
         data = buffer if isinstance(buffer, bytes) else memoryview(buffer).tobytes()

@@ -1,7 +1,5 @@
 """The flow control of a message that is sent or received in parts, which keeps its memory constant."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 A set maps dimensions to levels, and omits those at their default.
 """
 
-from __future__ import annotations
-
 from ._cbor import Reader, Violation
 
 Guarantees = dict[int, int]
@@ -53,7 +51,7 @@ def meets(offered: Guarantees, required: Guarantees) -> bool:
 def weaker(ours: Guarantees, theirs: Guarantees) -> Guarantees | None:
     """Returns the weaker level of each dimension, or None if they differ in one that must be equal."""
     a, b = _levels(ours), _levels(theirs)
-    at = list(map(min, a, b))
+    at = list(map(min, a, b, strict=True))
     equal = [_BACKPRESSURE, _NAMING]
     for dimension, applies_from in ((_DURABILITY, _STORED), (_REPLICAS, _REPLICATED)):
         if at[_ACK] >= applies_from:

@@ -3,8 +3,6 @@
 A program waits for its running handlers when it exits. ThreadPoolExecutor would do so without limit, even after Ctrl-C.
 """
 
-from __future__ import annotations
-
 import atexit
 import concurrent.futures
 import functools
@@ -14,13 +12,10 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from typing import TypeVar
 
 from ._errors import ClosedError
 from ._interrupt import deadline_after
 from ._message import check_positive
-
-T = TypeVar("T")
 
 
 class HandlerPool:
@@ -36,7 +31,7 @@ class HandlerPool:
         self._deadline: float | None = None
         _pools().add(self)
 
-    def submit(self, call: Callable[[], T]) -> concurrent.futures.Future[T]:
+    def submit[T](self, call: Callable[[], T]) -> concurrent.futures.Future[T]:
         if self._is_closed:
             raise ClosedError("the listener is closed")
         future: concurrent.futures.Future[T] = concurrent.futures.Future()
@@ -65,7 +60,7 @@ class HandlerPool:
             del call  # an idle thread must not hold its last request
         self._calls.put(None)
 
-    def _run(self, call: Callable[[], T], future: concurrent.futures.Future[T]) -> None:
+    def _run[T](self, call: Callable[[], T], future: concurrent.futures.Future[T]) -> None:
         try:
             if future.set_running_or_notify_cancel():
                 future.set_result(call())
@@ -82,7 +77,7 @@ def _pools() -> weakref.WeakSet[HandlerPool]:
 
 
 def _join_pools() -> None:
-    uncaught = getattr(sys, "last_value", None)
+    uncaught = getattr(sys, "last_exc", None)
     pools = list(_pools())
     for pool in pools:
         pool.close(deadline_after(uncaught))

@@ -1,7 +1,5 @@
 """Keys, and whom to trust (docs/weida/protocol.md, "Identities")."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import hashlib
@@ -12,7 +10,6 @@ import stat
 import tempfile
 from pathlib import Path
 
-from aioquic import tls
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
@@ -20,6 +17,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes, PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from OpenSSL import crypto
+from service_identity import CertificateError, VerificationError
+from service_identity.cryptography import verify_certificate_hostname, verify_certificate_ip_address
 
 from ._errors import UntrustedError
 
@@ -168,13 +168,37 @@ class Trust:
         if not self._anchors:
             raise UntrustedError(problem, fingerprint)
         try:
-            tls.verify_certificate(chain[0], chain[1:], server_name=host, cadata=self._anchors)
-        except tls.Alert as e:
+            _verify_chain(chain, x509.load_pem_x509_certificates(self._anchors))
+            if host is not None:
+                _verify_host(chain[0], host)
+        except Exception as e:  # cryptography has no common class for the errors of a malformed certificate
             raise UntrustedError(f"{problem}: {e}", fingerprint) from None
         purpose = ExtendedKeyUsageOID.CLIENT_AUTH if host is None else ExtendedKeyUsageOID.SERVER_AUTH
         for usages in (e.value for c in chain for e in c.extensions if isinstance(e.value, x509.ExtendedKeyUsage)):
             if purpose not in usages and ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE not in usages:
                 raise UntrustedError(f"{problem}: its certificate is for another purpose", fingerprint)
+
+
+def _verify_chain(chain: list[x509.Certificate], anchors: list[x509.Certificate]) -> None:
+    """Raises an error unless chain is currently valid and leads to one of the anchors.
+
+    aioquic's verifier applies the rules for public web servers. These refuse a client's certificate, and a private
+    CA that "openssl req -x509" has created.
+    """
+    store = crypto.X509Store()
+    for anchor in anchors:
+        store.add_cert(crypto.X509.from_cryptography(anchor))
+    leaf, *intermediates = map(crypto.X509.from_cryptography, chain)
+    crypto.X509StoreContext(store, leaf, intermediates).verify_certificate()
+
+
+def _verify_host(certificate: x509.Certificate, host: str) -> None:
+    is_address = isinstance(_alternative_name(host), x509.IPAddress)
+    verify = verify_certificate_ip_address if is_address else verify_certificate_hostname
+    try:
+        verify(certificate, host)
+    except CertificateError, VerificationError:
+        raise ValueError(f"its certificate is not valid for {host}") from None
 
 
 def _others_can_write(folder: Path) -> bool:

@@ -6,8 +6,6 @@ always if it is the oldest held stream of its kind, so that one message can alwa
 A message for a streaming target is outside the budget: its window follows what the application reads.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import enum

@@ -1,7 +1,5 @@
 """Closing after Ctrl-C: all the endpoints that one interrupt closes share one second."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

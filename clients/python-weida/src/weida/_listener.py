@@ -1,7 +1,5 @@
 """A listener, and the endpoints at its paths."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """Messages as applications see them, and the checks of what applications pass in."""
 
-from __future__ import annotations
-
 import enum
 from dataclasses import dataclass, field
 

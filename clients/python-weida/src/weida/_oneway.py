@@ -1,7 +1,5 @@
 """The sending and the receiving of one-way messages, which several patterns share."""
 
-from __future__ import annotations
-
 import abc
 import asyncio
 from typing import Self

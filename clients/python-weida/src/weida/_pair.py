@@ -1,9 +1,7 @@
 """The two halves of a pair, which exchange one-way messages with each other alone."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from . import _wire
 from ._endpoints import AsyncPusher
@@ -14,8 +12,7 @@ from ._oneway import Receiver, Sender
 from ._session import Session
 from ._waiting import Signal
 
-if TYPE_CHECKING:
-    from ._listener import AsyncListener
+lazy from ._listener import AsyncListener  # which imports this module
 
 
 class AsyncPair(AsyncPusher, Receiver):

@@ -1,7 +1,5 @@
 """The connections of a dialing endpoint (docs/weida/protocol.md, "Silence" and "Redialing")."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import itertools

@@ -1,11 +1,9 @@
 """The bound side of publish and subscribe."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 from . import _wire
 from ._backlog import Backlog
@@ -15,8 +13,7 @@ from ._session import Session
 from ._streams import AsyncWriter
 from ._trace import Trace
 
-if TYPE_CHECKING:
-    from ._listener import AsyncListener
+lazy from ._listener import AsyncListener  # which imports this module
 
 
 class AsyncPublisher:

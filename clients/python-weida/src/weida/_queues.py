@@ -1,7 +1,5 @@
 """Producing to and consuming from a broker's queue (docs/weida/protocol.md, "Queues")."""
 
-from __future__ import annotations
-
 import asyncio
 import enum
 import functools

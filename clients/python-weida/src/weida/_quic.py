@@ -6,8 +6,6 @@ only after Link.release. The peer can therefore send STREAM_WINDOW bytes on each
 streams of either kind, plus what was widened.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import ssl
@@ -15,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from aioquic.buffer import Buffer  # type: ignore[attr-defined]  # public, but re-exported implicitly
+from aioquic.buffer import Buffer
 from aioquic.quic import events
 from aioquic.quic.configuration import QuicConfiguration
 from aioquic.quic.connection import QuicConnection, QuicReceiveContext
@@ -130,7 +128,7 @@ class Link:
 
     @property
     def rtt(self) -> float:
-        return self._quic._loss._rtt_smoothed
+        return self._quic.get_statistics().smoothed_rtt or 0.0
 
     def can_open(self, one_way: bool) -> bool:
         limit = self._quic._remote_max_streams_uni if one_way else self._quic._remote_max_streams_bidi
@@ -173,6 +171,7 @@ class Link:
         """Lets the peer send window bytes in all on a stream."""
         if state := self._quic._streams.get(stream):
             state.max_stream_data_local = window
+            self._quic._queue_stream(state)  # aioquic looks only at the streams in its queue
             self.wake()
 
     def hold(self, stream: int) -> None:
@@ -219,7 +218,8 @@ class Link:
         except Exception:
             self._crashed()
             return
-        if self._quic._close_at != idle_at:  # the packet was valid, and so not a restarted peer's stateless reset
+        was_valid = self._quic._close_at != idle_at
+        if was_valid and not self._quic.is_closing():  # a restarted peer's stateless reset must not end the silence
             self._heard, self._pinged, self.silent = now, None, False
         self.wake()
 
@@ -273,6 +273,7 @@ class Link:
     def _transmit(self) -> None:
         for state in self._released:  # a refused stream stays until its stop is sent
             state.sender.is_finished = not state.receiver.stop_pending
+            self._quic._queue_stream(state)  # so that aioquic discards it
         self._released = [state for state in self._released if not state.sender.is_finished]
         for data, to in self._quic.datagrams_to_send(self._loop.time()):
             self._send(data, to)

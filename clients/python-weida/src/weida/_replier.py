@@ -1,10 +1,7 @@
 """The bound side of request and reply, which also answers surveys."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from . import _wire
 from ._errors import ClosedError, ReplyError, WeidaError
@@ -16,7 +13,7 @@ from ._streams import AsyncReader, AsyncWriter
 from ._trace import Trace
 from ._wire import ErrorCode
 
-_Answer: TypeAlias = Callable[[Session, Arrival], Awaitable[None]]
+type _Answer = Callable[[Session, Arrival], Awaitable[None]]
 
 
 class AsyncRequest(AsyncReader):

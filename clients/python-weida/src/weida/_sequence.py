@@ -1,13 +1,10 @@
 """Order by sequence numbers, which Unix sockets need (docs/weida/protocol.md, "Ordering and duplicates")."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import TypeAlias
 
-Scope: TypeAlias = tuple[str, str | None]  # a path, and a topic if a publisher numbers by topic
+type Scope = tuple[str, str | None]  # a path, and a topic if a publisher numbers by topic
 
 _MAX_SCOPES = 4096  # further ones are not ordered
 _GAP_TIMEOUT = 1.0  # seconds for which a transfer waits for its predecessors

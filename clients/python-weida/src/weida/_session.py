@@ -1,7 +1,5 @@
 """One weida connection: authentication, negotiation, and the streams that this side opens."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable, Mapping

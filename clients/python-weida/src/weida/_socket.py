@@ -1,7 +1,5 @@
 """One Unix socket that carries chunks, driven by the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib

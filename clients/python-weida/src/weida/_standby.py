@@ -1,7 +1,5 @@
 """One subscription for each broker or cluster, among several connections (docs/weida/protocol.md, "Groups")."""
 
-from __future__ import annotations
-
 import asyncio
 import secrets
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Messages of any size, which applications read and write in parts."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Surveys: one request to all repliers."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The W3C trace context of a message."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The UDP sockets under links: one for each dialled link, and one for all links of a listener."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -9,7 +7,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from aioquic.buffer import Buffer  # type: ignore[attr-defined]  # public, but re-exported implicitly
+from aioquic.buffer import Buffer
 from aioquic.quic.packet import QuicHeader, QuicPacketType, encode_quic_retry, pull_quic_header
 from aioquic.quic.retry import QuicRetryTokenHandler
 

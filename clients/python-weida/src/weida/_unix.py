@@ -4,8 +4,6 @@ It has the methods and events of a QUIC link, and names its streams as QUIC does
 the order in which they must be delivered.
 """
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import functools

@@ -1,7 +1,5 @@
 """A listening Unix socket, which sorts its connections into links."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """One stream of a connection over Unix sockets. It has a socket to itself."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 from typing import Protocol

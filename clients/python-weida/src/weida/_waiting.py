@@ -1,18 +1,14 @@
 """Waiting for conditions and for messages, safely under cancellation."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import contextlib
 import copy
 import time
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from ._errors import WeidaError
 
-T = TypeVar("T")
 _MAX_BUSY = 0.005  # seconds for which a receiver may keep the event loop from running
 
 
@@ -44,7 +40,7 @@ class Signal:
         return bool(condition())
 
 
-class Inbox(Generic[T]):
+class Inbox[T]:
     """Messages that wait for the application. The connections' flow control bounds them."""
 
     def __init__(self) -> None:

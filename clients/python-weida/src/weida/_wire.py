@@ -1,11 +1,9 @@
 """The frames of docs/weida/protocol.md, without I/O. A frame's fields are in the order of their keys."""
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 import cbor2
 
@@ -119,9 +117,9 @@ class Batch:
     messages: list[tuple[Data, bytes]]
 
 
-Header: TypeAlias = Hello | Data | Error | Subscribe | Unsubscribe | Credit | Cursor
-Frame: TypeAlias = Header | Batch
-_Read: TypeAlias = Callable[[Reader], object]
+type Header = Hello | Data | Error | Subscribe | Unsubscribe | Credit | Cursor
+type Frame = Header | Batch
+type _Read = Callable[[Reader], object]
 
 
 def _text(max_bytes: int) -> _Read:
@@ -200,7 +198,7 @@ def encode_record(level: int, offset: int) -> bytes:
 def encode(header: Header) -> bytes:
     """Returns the frame of a valid header."""
     kind = _KIND_OF[type(header)]
-    values = zip(range(len(_KINDS[kind][2])), vars(header).values())
+    values = zip(range(len(_KINDS[kind][2])), vars(header).values(), strict=False)
     pairs = {key: value for key, value in values if value is not None and value != {}}
     if isinstance(header, Data):
         pairs.update(sorted(header.extensions.items()))
@@ -310,4 +308,4 @@ def matches(pattern: str, topic: str) -> bool:
     if want[-1] == "#":
         want.pop()
         del have[len(want) :]
-    return len(want) == len(have) and all(w in ("*", h) for w, h in zip(want, have))
+    return len(want) == len(have) and all(w in ("*", h) for w, h in zip(want, have, strict=True))
