@@ -11,8 +11,6 @@ The calls take turns, and each rate is the median of its turns. Then the client 
 graceful restarts. Build bin/weir first.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import statistics

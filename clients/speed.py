@@ -12,8 +12,6 @@ The two take turns in these bursts, so that a change in the machine's speed hits
 the median over all pairs of bursts. Build bin/weir first.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os
@@ -99,7 +97,7 @@ def compare(language: str, trees: list[Path], socket: Path, passes: int) -> None
                 order = -1 if turn % 2 else 1
                 pairs.append([rate(program, burst) for program in programs[::order]][::order])
             del pairs[:WARM_UP]
-            new, old = (statistics.median(rates) for rates in zip(*pairs))
+            new, old = (statistics.median(rates) for rates in zip(*pairs, strict=True))
             ratio = statistics.median(a / b for a, b in pairs)
             print(f"{language + ', ' + burst:32}{new:12,.0f}{old:12,.0f}{ratio:8.2f}", flush=True)
 

@@ -4,8 +4,6 @@ Each application is set up with the code blocks of its client's README. It logs 
 request or task, and is ended with SIGTERM right after the last. run.sh fills CACHE.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 import contextlib
 import json
@@ -18,9 +16,8 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Callable
 
 CLIENTS = Path(__file__).resolve().parent.parent
 CACHE = Path(sys.argv[1])

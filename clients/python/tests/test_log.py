@@ -81,7 +81,7 @@ def test_closing_is_bounded(tmp_path: object, capsys: pytest.CaptureFixture[str]
     assert "1 log records were dropped" in capsys.readouterr().err
 
 
-@pytest.mark.skipif(sys.version_info >= (3, 12), reason="forking with threads warns there")
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded:DeprecationWarning")
 def test_a_forked_process_logs_too(daemon: Daemon) -> None:
     handler = Handler(daemon.socket, close_timeout=60)
     log = logger(handler)

@@ -558,7 +558,6 @@ def interrupted(call: Callable[[], None], at: int, files: Tuple[str, ...]) -> bo
         return trace
 
     previous = sys.gettrace()
-    sys._getframe().f_trace_opcodes = True  # Python 3.12 needs this before settrace
     sys.settrace(trace)
     try:
         call()

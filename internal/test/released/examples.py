@@ -6,8 +6,6 @@ this checkout and bin/weir. They name system paths and other hosts, so they run 
 network namespace of their own, in which every host is loopback. It needs root and the toolchains.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib

@@ -1,7 +1,5 @@
 """Connecting, request building and reply parsing, shared by the blocking and asyncio APIs."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

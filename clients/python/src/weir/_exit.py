@@ -1,10 +1,9 @@
 """Lets producers and log queues finish when the process ends normally."""
 
-from __future__ import annotations
-
 import atexit
 import os
-from typing import Callable, NoReturn
+from collections.abc import Callable
+from typing import NoReturn
 
 exiting: list[bool] = []  # not empty once no later hook will flush
 _hooks: set[Callable[[], None]] = set()

@@ -1,8 +1,6 @@
 """Counts the records without a callback that were not acked."""
 
-from __future__ import annotations
-
-from typing import Callable
+from collections.abc import Callable
 
 from ._writer import complain
 from .errors import NotAckedError, Outcome, WeirError

@@ -1,7 +1,5 @@
 """One connection of a blocking client."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

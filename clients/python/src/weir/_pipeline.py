@@ -3,8 +3,6 @@
 Both producers move bytes between a Pipeline and a socket.
 """
 
-from __future__ import annotations
-
 import itertools
 import logging
 from collections import deque

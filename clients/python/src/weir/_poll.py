@@ -1,7 +1,5 @@
 """Waits for sockets, also on Windows, which has select but no poll."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

@@ -1,10 +1,8 @@
 """The calls of a producer's push. See docs/guides/clients.md, "Pushing from a request handler"."""
 
-from __future__ import annotations
-
 import os
 from collections import deque
-from typing import Callable
+from collections.abc import Callable
 
 from .codec import Durability
 from .errors import ClosedError, NotSentError, Outcome, RefusedError, UnknownOutcomeError, WeirError

@@ -1,12 +1,10 @@
 """The queue behind the logging handler. See docs/guides/clients.md, "Log handlers"."""
 
-from __future__ import annotations
-
 import collections
 import os
 import threading
 import time
-from typing import Callable
+from collections.abc import Callable
 
 from . import _exit
 from ._writer import OLDEST, RESENT, Writer, complain, decode, encode
@@ -63,7 +61,7 @@ class Queue:
         _exit.register(self._at_exit)
         try:
             self._thread.start()
-        except RuntimeError:  # Python 3.12 starts no thread at exit
+        except RuntimeError:  # the interpreter is finalizing, or the process has too many threads
             self._thread = None
 
     def add(self, line: bytes, acked: bool, killable: bool) -> bool:
@@ -271,7 +269,7 @@ class Queue:
             writer.old = False
             return self._attempt(batch)
         try:
-            return [line for line, ok in zip(batch, self._client.push_batch(batch)) if not ok]
+            return [line for line, ok in zip(batch, self._client.push_batch(batch), strict=True) if not ok]
         except WeirError as error:
             writer.old = type(error) is TransientError  # it keeps the connection
             raise

@@ -4,8 +4,6 @@ The protocol has no batch of tracked pushes. But the daemon stores the frames th
 and answers them in order. So a client writes the frames of all waiting calls as one round, and then reads the replies.
 """
 
-from __future__ import annotations
-
 import threading
 
 from ._exchange import Request

@@ -1,7 +1,5 @@
 """Moves bytes between a producer's pipeline and a non-blocking socket."""
 
-from __future__ import annotations
-
 import socket
 import sys
 import time

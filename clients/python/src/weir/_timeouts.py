@@ -1,7 +1,5 @@
 """Timeouts for asyncio that cost little if the call ends quickly."""
 
-from __future__ import annotations
-
 import asyncio
 
 _SWEEP_SECONDS = 0.05

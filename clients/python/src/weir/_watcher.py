@@ -1,11 +1,9 @@
 """Calls back in an event loop when a socket is ready."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading
-from typing import Callable
+from collections.abc import Callable
 
 from . import _poll
 

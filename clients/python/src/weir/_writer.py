@@ -1,7 +1,5 @@
 """Numbered pushes, without I/O. See docs/spec/wire.md, "Numbered pushes"."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -1,7 +1,5 @@
 """The asyncio client and producer."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -274,7 +272,7 @@ class AsyncClient:
 
         try:
             return await asyncio.wait_for(run(self._own_lock()), deadline - time.monotonic())
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise expired from None
 
     def _drop(self) -> None:
@@ -434,7 +432,7 @@ class AsyncProducer:
             outcomes = pipeline._outcomes
             try:
                 await asyncio.wait_for(self._await_outcomes(), self._timeout if timeout is None else timeout)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 if timeout is not None:
                     why = pipeline._explain(f"weir: {len(pipeline)} records have no outcome yet")
                     raise TimeoutError(why) from None
@@ -470,7 +468,7 @@ class AsyncProducer:
         timeout = self._timeout if timeout == _OWN_TIMEOUT else timeout
         try:
             await asyncio.wait_for(self._await_outcomes(), timeout)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             pass  # the callbacks report the failure
         finally:
             self._closed = True

@@ -17,8 +17,6 @@ Decoders raise DecodeError with a verdict named as in the conformance vectors. T
 declared lengths before allocating. Encoders rely on the client to validate their arguments.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import enum
 import functools

@@ -1,7 +1,5 @@
 """Record outcomes and error types."""
 
-from __future__ import annotations
-
 import enum
 from typing import NamedTuple, Optional
 

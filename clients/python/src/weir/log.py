@@ -1,7 +1,5 @@
 """A logging handler that stores records in weir."""
 
-from __future__ import annotations
-
 import functools
 import json
 import logging

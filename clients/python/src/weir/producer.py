@@ -1,7 +1,5 @@
 """The blocking producer: many records in flight on one connection."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

@@ -1,7 +1,5 @@
 """TLS connections to a remote weir. See docs/spec/wire.md, "Over the network"."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,6 @@
 """Prints a line "name: meaning" for each fact about the package argv[2] in the directory argv[1]."""
 
-from __future__ import annotations
-
+import annotationlib
 import ast
 import dataclasses
 import enum
@@ -35,7 +34,7 @@ def annotation(value: object) -> str:
 
 def function(name: str, f: Any) -> Iterator[str]:
     """Each parameter is a fact, so that an optional one can be added."""
-    signature = inspect.signature(f)
+    signature = inspect.signature(f, annotation_format=annotationlib.Format.STRING)
     required = []
     for position, p in enumerate(signature.parameters.values()):
         if p.name == "self":
