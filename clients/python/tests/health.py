@@ -12,6 +12,7 @@ RECORDS = 20_000
 context = None
 if "TLS_CA" in os.environ:
     context = ssl.create_default_context(cafile=os.environ["TLS_CA"])
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in the README
     context.load_cert_chain(os.environ["TLS_CERT"], os.environ["TLS_KEY"])
 
 weir.Client(ssl_context=context).health()
