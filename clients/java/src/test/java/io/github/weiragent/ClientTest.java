@@ -425,7 +425,7 @@ class ClientTest {
 							throw new AssertionError(e);
 						}
 					}
-				}));
+				}, Thread.ofPlatform()::start));
 			}
 			CompletableFuture.allOf(all.toArray(CompletableFuture[]::new))
 					.get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS);

@@ -131,7 +131,7 @@ final class Driver {
 				} catch (WeirException e) {
 					return text + "=" + name(e.state());
 				}
-			}, task -> new Thread(task).start()));
+			}, Thread.ofPlatform()::start));
 		}
 		return String.join(" ", states.stream().map(CompletableFuture::join).toList());
 	}
@@ -149,7 +149,7 @@ final class Driver {
 		List<CompletableFuture<String>> states = new ArrayList<>();
 		for (int n = 1; n <= count; n++) {
 			String text = "event " + n;
-			states.add(CompletableFuture.supplyAsync(() -> call(60_000, text), task -> new Thread(task).start()));
+			states.add(CompletableFuture.supplyAsync(() -> call(60_000, text), Thread.ofPlatform()::start));
 		}
 		return states.stream().map(CompletableFuture::join).filter(s -> !s.equals("acked")).findFirst().orElse("ok");
 	}

@@ -101,8 +101,8 @@ class LiveTest {
 	void everyAckedRecordArrives() throws Exception {
 		try (Daemon daemon = new Daemon("file")) {
 			Ledger ledger = new Ledger(daemon.socket);
-			CompletableFuture<Void> producing = CompletableFuture.runAsync(ledger::produce);
-			CompletableFuture<Void> calling = CompletableFuture.runAsync(ledger::call);
+			CompletableFuture<Void> producing = CompletableFuture.runAsync(ledger::produce, Thread.ofPlatform()::start);
+			CompletableFuture<Void> calling = CompletableFuture.runAsync(ledger::call, Thread.ofPlatform()::start);
 			try {
 				for (int kill = 0; kill < KILLS; kill++) {
 					int enough = ledger.acked.size() + ACKS_PER_ROUND;

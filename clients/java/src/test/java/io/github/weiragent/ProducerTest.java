@@ -505,7 +505,7 @@ class ProducerTest {
 							throw new AssertionError(e);
 						}
 					}
-				});
+				}, Thread.ofPlatform()::start);
 			}
 			CompletableFuture.allOf(done).get(FakeServer.WATCHDOG_SECONDS, TimeUnit.SECONDS);
 			flush(p);
