@@ -9,10 +9,9 @@ mkdir -p "$out"
 {
 	go build -o "$out/go" ../conformance/internal/godriver
 	(cd typescript && npm ci --silent --ignore-scripts && npx --no-install tsc -p tsconfig.test.json)
-	mvn -q -B -f java/pom.xml test-compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath \
-		-Dmdep.outputFile=target/classpath
+	mvn -q -B -f java/pom.xml test-compile dependency:build-classpath -Dmdep.outputFile=target/classpath
 	(cd rust && RUSTFLAGS="-D warnings" cargo build --quiet --release --example driver --all-features)
-	gcc -O2 -D_GNU_SOURCE -Ic -o "$out/c" c/weir.c c/tests/driver.c
+	gcc -std=c23 -O2 -D_GNU_SOURCE -Ic -o "$out/c" c/weir.c c/tests/driver.c
 } >&2
 classpath=$here/java/target/classes:$here/java/target/test-classes:$(cat java/target/classpath)
 printf '%s once;' \

@@ -104,7 +104,7 @@ java() {
 		<project xmlns="http://maven.apache.org/POM/4.0.0">
 			<modelVersion>4.0.0</modelVersion>
 			<groupId>app</groupId><artifactId>app</artifactId><version>1</version>
-			<properties><maven.compiler.source>17</maven.compiler.source><maven.compiler.target>17</maven.compiler.target></properties>
+			<properties><maven.compiler.release>25</maven.compiler.release></properties>
 			<repositories><repository><id>dist</id><url>file://$dist/java</url></repository></repositories>
 			<dependencies><dependency>
 				<groupId>io.github.weir-agent</groupId><artifactId>weir-client</artifactId><version>$version</version>

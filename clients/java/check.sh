@@ -8,8 +8,7 @@ export WEIR_BIN="${WEIR_BIN:-$PWD/../../bin/weir}"
 quick=-XX:TieredStopAtLevel=1
 export MAVEN_OPTS="${MAVEN_OPTS:-} $quick -XX:+UseSerialGC"
 
-mvn -q -B test-compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath \
-	-Dmdep.outputFile=target/classpath
+mvn -q -B test-compile dependency:build-classpath -Dmdep.outputFile=target/classpath
 if [ -n "${WEIR_CONFORMANCE:-}" ]; then
 	conformance=("$WEIR_CONFORMANCE")
 else

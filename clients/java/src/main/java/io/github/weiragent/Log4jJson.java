@@ -12,6 +12,8 @@ final class Log4jJson extends AbstractStringLayout {
 			"{\"time\":\"%d{yyyy-MM-dd'T'HH:mm:ss.SSS}{UTC}Z\",\"level\":\"%p\",\"logger\":\"%enc{%c}{JSON}\","
 			+ "\"thread\":\"%enc{%t}{JSON}\",\"message\":\"%enc{%m}{JSON}\",\"exception\":\"%enc{%ex}{JSON}\"";
 
+	// The application chooses the version of Log4j, and the setters that replace these methods are new in 2.26.
+	@SuppressWarnings("deprecation")
 	private final PatternLayout fields =
 			PatternLayout.newBuilder().withPattern(FIELDS).withAlwaysWriteExceptions(false).build();
 
