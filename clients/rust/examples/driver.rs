@@ -61,7 +61,7 @@ fn calls(producer: &SharedProducer, count: u64) -> &'static str {
 
 /// Runs `child` in a forked process that ends with `_exit`, and returns its result.
 fn forked(child: impl FnOnce() -> usize) -> usize {
-    extern "C" {
+    unsafe extern "C" {
         fn fork() -> i32;
         fn waitpid(pid: i32, status: *mut i32, options: i32) -> i32;
         fn _exit(status: i32) -> !;

@@ -26,7 +26,7 @@ pub(crate) fn register(producer: Weak<dyn AtExit>) {
 /// Makes the C runtime flush everything when `main` returns or panics, and in `process::exit`.
 #[allow(unsafe_code)]
 pub(crate) fn flush_at_exit() {
-    extern "C" {
+    unsafe extern "C" {
         fn atexit(hook: extern "C" fn()) -> std::ffi::c_int;
     }
     extern "C" fn hook() {

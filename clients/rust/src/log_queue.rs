@@ -61,7 +61,7 @@ impl State {
     }
 
     fn print_drops(&mut self, interval: Duration) {
-        if self.unprinted > 0 && self.printed_at.map_or(true, |at| at.elapsed() >= interval) {
+        if self.unprinted > 0 && self.printed_at.is_none_or(|at| at.elapsed() >= interval) {
             print(std::mem::take(&mut self.unprinted), DROPPED);
             self.printed_at = Some(Instant::now());
         }

@@ -356,7 +356,7 @@ fn a_panicking_callback_affects_no_other_record() {
 /// Runs `child` on a forked process's copy of `value`, and returns the parent's copy. Fails if the
 /// child panics or hangs.
 fn forked<T>(value: T, child: impl FnOnce(T)) -> T {
-    extern "C" {
+    unsafe extern "C" {
         fn fork() -> i32;
         fn alarm(seconds: u32) -> u32;
         fn waitpid(pid: i32, status: *mut i32, options: i32) -> i32;
