@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(weir VERSION 1.9.0 LANGUAGES C)
 
 option(WEIR_USE_ZLIB "use zlib's crc32 if available" ON)
@@ -7,7 +7,7 @@ option(WEIR_SANITIZE "build with AddressSanitizer and UndefinedBehaviorSanitizer
 include(GNUInstallDirs)
 include(CTest)
 
-set(CMAKE_C_STANDARD 11)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE Release)

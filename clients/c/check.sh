@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# needs: gcc cmake pkg-config python3
+# needs: gcc g++ cmake pkg-config python3
 # Builds and tests the C client: unit tests and fuzzing (with sanitizers, and with and without
 # zlib), conformance vectors, and daemon kills.
 set -euo pipefail
@@ -12,6 +12,9 @@ else
 fi
 build=$(mktemp -d)
 trap 'rm -rf "$build"' EXIT
+# The library is C23, but the programs that include its header need not be.
+gcc -std=c99 -Wall -Wextra -Wpedantic -Werror -fsyntax-only weir.h
+g++ -std=c++11 -Wall -Wextra -Wpedantic -Werror -fsyntax-only weir.h
 cmake -S . -B "$build/sanitized" -DWEIR_SANITIZE=ON -DWEIR_USE_ZLIB=OFF >/dev/null
 cmake --build "$build/sanitized" -- -s
 ctest --test-dir "$build/sanitized" --output-on-failure

@@ -1,7 +1,7 @@
 /* weir.h - the C client for the weir daemon, which stores records on the local disk until they are
  * delivered. It speaks weir wire v1.
  *
- * It needs C11, POSIX and libc only (and zlib for crc32, with WEIR_USE_ZLIB). The caller owns every
+ * It needs C23, POSIX and libc only (and zlib for crc32, with WEIR_USE_ZLIB). The caller owns every
  * handle and buffer; only TLS connections allocate. A handle is not thread-safe.
  *
  * The layout of the structs and the numbers of the enums are part of the ABI of libweir.so.1.

@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(user LANGUAGES C)
 find_package(weir 1 REQUIRED)
 add_executable(health ../health.c)
