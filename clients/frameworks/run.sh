@@ -8,7 +8,7 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/weir/frameworks
 mkdir -p "$cache"
 python3 -m venv "$cache/venv"
 "$cache/venv/bin/pip" install -q --disable-pip-version-check "$clients/python" \
-	celery==5.7.0 fastapi==0.171.0 flask==3.1.3 gevent==26.9.0 gunicorn==27.0.1 uvicorn==0.59.1
+	celery==5.7.0 fastapi==0.171.0 flask==3.1.3 gevent==26.9.0 'gunicorn[gevent]==27.0.1' uvicorn==0.59.1
 (cd "$clients/typescript" && npm ci --silent --ignore-scripts && npm run --silent build)
 npm install --silent --ignore-scripts --prefix "$cache" express@5.3.0 pino@10.4.0 "$clients/typescript"
 mvn -q -B -f "$clients/java/pom.xml" compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath \
