@@ -169,7 +169,7 @@ func (s *sandbox) writeValidSecrets() {
 }
 
 func natsCredentials(t *testing.T) string {
-	user, err := nkeys.CreateUser()
+	user, err := nkeys.CreateUser(nkeys.AlgEd25519)
 	must(t, err)
 	seed, err := user.Seed()
 	must(t, err)
