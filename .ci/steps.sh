@@ -2,7 +2,7 @@
 # What .ci/run and .ci/prerelease share: they run steps, and end with the time of each.
 export CI=true
 
-for tool in go python3 make gcc cmake node npm mvn java cargo; do
+for tool in go python3 make gcc g++ cmake node npm mvn java cargo; do
 	command -v "$tool" >/dev/null || { echo "missing: $tool; install it and run this again" >&2; exit 1; }
 done
 

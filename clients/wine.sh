@@ -65,7 +65,7 @@ check_typescript() {
 check_java() {
 	local package=io/github/weiragent
 	cp -R "$clients"/java/{src,pom.xml} .
-	mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath -Dmdep.outputFile=classpath \
+	mvn -q -B dependency:build-classpath -Dmdep.outputFile=classpath \
 		'-Dmdep.pathSeparator=;'
 	windows javac.exe -proc:none -encoding UTF-8 -d classes -cp "$(cat classpath)" src/main/java/$package/*.java \
 		src/test/java/$package/Health.java
