@@ -44,7 +44,7 @@ func signed(t *testing.T, issuer, subject nkeys.KeyPair, expires time.Time, clai
 
 func pair(t *testing.T, prefix nkeys.PrefixByte) nkeys.KeyPair {
 	t.Helper()
-	kp, err := nkeys.CreatePair(prefix, nkeys.AlgEd25519)
+	kp, err := nkeys.CreatePair(prefix)
 	if err != nil {
 		t.Fatal(err)
 	}

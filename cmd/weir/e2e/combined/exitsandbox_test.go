@@ -169,7 +169,7 @@ func (s *sandbox) writeValidSecrets() {
 }
 
 func natsCredentials(t *testing.T) string {
-	user, err := nkeys.CreateUser(nkeys.AlgEd25519)
+	user, err := nkeys.CreateUser()
 	must(t, err)
 	seed, err := user.Seed()
 	must(t, err)

@@ -43,7 +43,7 @@ type secrets struct {
 func newSecrets(t *testing.T, text string) *secrets {
 	ca := sinktest.NewAuthority(t, text)
 	cert, key := ca.Issue(t, "weir")
-	user, err := nkeys.CreateUser(nkeys.AlgEd25519)
+	user, err := nkeys.CreateUser()
 	if err != nil {
 		t.Fatal(err)
 	}
