@@ -11,6 +11,6 @@ python3 -m venv "$cache/venv"
 	celery==5.7.0 fastapi==0.171.0 flask==3.1.3 gevent==26.9.0 'gunicorn[gevent]==27.0.1' uvicorn==0.59.1
 (cd "$clients/typescript" && npm ci --silent --ignore-scripts && npm run --silent build)
 npm install --silent --ignore-scripts --prefix "$cache" express@5.3.0 pino@10.4.0 "$clients/typescript"
-mvn -q -B -f "$clients/java/pom.xml" compile org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath \
+mvn -q -B -f "$clients/java/pom.xml" compile dependency:build-classpath \
 	-Dmdep.outputFile="$cache/classpath"
 WEIR_BIN=${WEIR_BIN:-$clients/../bin/weir} "$cache/venv/bin/python" frameworks.py "$cache" "$@"
