@@ -100,7 +100,7 @@ func (f *replayFlags) printResult(s streams, plan *replay.Plan, r replay.Result,
 	default:
 		fmt.Fprintln(s.out, "replayed", records)
 	}
-	printUndelivered(s.err, plan.Undelivered)
+	printUndelivered(s.err, plan.Undelivered, plan.HasFiltered())
 	problems := slices.Concat(plan.Missing, r.Problems)
 	if len(problems) == 0 && len(r.Remainder) == 0 {
 		rangeIsEmpty := r.Records == 0 && len(plan.Unrouted)+len(plan.Gained) == 0 &&
@@ -146,7 +146,9 @@ func (f *replayFlags) describeOmitted(plan *replay.Plan, daemonRuns bool) string
 	return ""
 }
 
-func printUndelivered(w io.Writer, u replay.Undelivered) {
+// printUndelivered says what a replay has left out. Those records are not read, so some may be ones that the sink's rules
+// do not select.
+func printUndelivered(w io.Writer, u replay.Undelivered, hasFiltered bool) {
 	var parts []string
 	if u.Waiting > 0 {
 		parts = append(parts, units.Count(u.Waiting, "record")+" that the daemon has yet to deliver")
@@ -155,11 +157,16 @@ func printUndelivered(w io.Writer, u replay.Undelivered) {
 		parts = append(parts, units.Count(u.DeadLetters, "record")+" in the dead-letter queue")
 	}
 	if u.GivenUp > 0 {
-		parts = append(parts, units.Count(u.GivenUp, "discarded, dropped or expired record"))
+		parts = append(parts, units.Count(u.GivenUp, "discarded, dropped, expired or withdrawn record"))
 	}
-	if len(parts) > 0 {
-		fmt.Fprintf(w, "left out: %s. To send those too, pass --include-undelivered\n", strings.Join(parts, "; "))
+	if len(parts) == 0 {
+		return
 	}
+	advice := "To send those too, pass --include-undelivered"
+	if hasFiltered {
+		advice = "This can include records that the sink's rules do not select. To send the others, pass --include-undelivered"
+	}
+	fmt.Fprintf(w, "left out: %s. %s\n", strings.Join(parts, "; "), advice)
 }
 
 // continuation returns the command line for the remainder, or "" if there is nothing to continue. It saves the

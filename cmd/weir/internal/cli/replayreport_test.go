@@ -22,3 +22,14 @@ func TestAnEmptyRangeGetsAdviceForItsCause(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatAReplayLeavesOutIsNotAllCalledALoss(t *testing.T) {
+	for _, hasFiltered := range []bool{false, true} {
+		var out strings.Builder
+		printUndelivered(&out, replay.Undelivered{GivenUp: 3}, hasFiltered)
+		got := out.String()
+		if !strings.Contains(got, "or withdrawn records") || strings.Contains(got, "rules do not select") != hasFiltered {
+			t.Errorf("with filtered records %t, got %q", hasFiltered, got)
+		}
+	}
+}

@@ -82,7 +82,8 @@ func (s *search) withRules(f Fate, r *Record, sink string, cursor cursorfile.Sta
 	case r.ID == "":
 		return Fate{State: Unknown, Reason: either + ", and is no longer on the disk"}
 	case !areKnown:
-		return Fate{State: Unknown, Reason: either + ", by other rules than this configuration has"}
+		return Fate{State: Unknown, Reason: either + ", by other rules than this configuration has. " +
+			"If the daemon has a configuration file, pass it with --config"}
 	case whyNot != "":
 		return Fate{State: Unknown, Reason: either + ", and the rules have changed since. By the present rules, " + whyNot}
 	case metFormerRules && t.Rules.FilteredBefore > 0:
