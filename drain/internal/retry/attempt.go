@@ -2,6 +2,7 @@ package retry
 
 import (
 	"github.com/weir-agent/weir/drain/deadletter"
+	"github.com/weir-agent/weir/drain/internal/blame"
 	"github.com/weir-agent/weir/drain/internal/schedule"
 	"github.com/weir-agent/weir/drain/internal/send"
 	"github.com/weir-agent/weir/drain/internal/source"
@@ -22,6 +23,18 @@ func (c attempt) batch() (batch source.List) {
 		batch.Records = append(batch.Records, letter.Record)
 	}
 	return batch
+}
+
+// isPaidByRequeue reports whether a failure only shows that requeued letters are not repaired: the endpoint objects to
+// them, or gives the answer that they were stored with. A backoff for each would delay the repaired letters after them.
+// A letter that fails alone is parked, so a requeue pays for few failures of each.
+func (c attempt) isPaidByRequeue(f send.Failure) bool {
+	if f.Unsent || f.Class == blame.Throttled || f.Class == blame.TimedOut {
+		return false
+	}
+	first := f.Records[0]
+	isAsBefore := f.Status != 0 && f.Status == c.letters[first].Status
+	return c.entries[first].Reason == schedule.Requeued && (f.Class.Objects() || isAsBefore)
 }
 
 // failedLetter counts an attempt at letter i of c, and returns it as a dead letter with its outcome.

@@ -6,9 +6,10 @@
 // letter is due once the endpoint has accepted another request of its lane, or after a pause that grows.
 //
 // The letters of one lane that are due share a call. The size of a call starts at one letter, doubles with each success
-// and halves with each failure, which isolates bad letters. A requeue starts with a whole batch. A Retry-After or a
-// timeout pauses all letters of the lane, or with an order key only that letter (turns.go). A Retry-After also pauses
-// the shards, unless it is the same answer for which the letter was set aside.
+// and halves with each failure, which isolates bad letters. A requeue starts with a whole batch, and a requeued letter
+// that fails as it did before causes no backoff. A Retry-After or a timeout pauses all letters of the lane, or with an
+// order key only that letter (turns.go). A Retry-After also pauses the shards, unless it is the same answer for which
+// the letter was set aside.
 //
 // # State
 //

@@ -134,7 +134,12 @@ func (k *keyOrder) advance(l *lane, key order.ID) {
 			k.index.unschedule(head.Value.ref)
 			l.byKey.Remove(key, head.At)
 		case !isScheduled && head.Value.state == ready:
-			l.queue.AddAt(k.index.newEntry(l, head.Value.waitingLetter, key, head.At), time.Now()) // so keys take turns
+			e := k.index.newEntry(l, head.Value.waitingLetter, key, head.At)
+			if e.Reason == schedule.Requeued { // It comes before the parked letters, which will probably fail again.
+				l.queue.Add(e)
+			} else {
+				l.queue.AddAt(e, time.Now()) // so keys take turns
+			}
 			return
 		default:
 			return

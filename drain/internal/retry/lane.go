@@ -163,8 +163,8 @@ func (l *lane) delivered(e *entry) (wasSuspect bool) {
 	return wasSuspect
 }
 
-// backOff makes the lane wait after a failure.
-func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spilled bool) {
+// backOff makes the lane wait after a failure. The retry budget is not charged if a requeue has paid for it.
+func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spilled, paidByRequeue bool) {
 	l.failures++
 	l.keepsFailing = true
 	l.trouble = send.TroubleOf(f, blame.Endpoint)
@@ -173,7 +173,7 @@ func (l *lane) backOff(sender *send.Sender, f send.Failure, v send.Result, spill
 	}
 	stillRefused := spilled && !f.Class.Objects()
 	ofEndpoint := f.Unsent || f.Class == blame.Throttled || stillRefused
-	paid := sender.Pacer.AllowRetry(l.Stream, f.ForBudget(true))
+	paid := paidByRequeue || sender.Pacer.AllowRetry(l.Stream, f.ForBudget(true))
 	switch {
 	case paid && !ofEndpoint: // letters are expected to fail
 		l.backoff.Reset()

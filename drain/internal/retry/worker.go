@@ -152,12 +152,21 @@ func (w *worker) due(l *lane, n int, now time.Time) (due []*entry, again time.Ti
 	if l.stream.Rule.Keyed() {
 		due, again = w.keyTurns.next(l, n, now)
 	} else {
-		due, again = l.queue.Peek(n, now), now
+		due, again = apartFromSuspects(l.queue.Peek(n, now)), now
 	}
 	if len(due) > 0 && due[0].Reason == schedule.Suspect && w.leavesPermitToLog(l, now) {
 		return nil, now.Add(scarceGap)
 	}
 	return due, again
+}
+
+// apartFromSuspects ends a call for requeued letters before the first suspect, which would probably make it fail.
+func apartFromSuspects(due []*entry) []*entry {
+	suspect := slices.IndexFunc(due, func(e *entry) bool { return e.Reason == schedule.Suspect })
+	if suspect > 0 && due[0].Reason == schedule.Requeued {
+		return due[:suspect]
+	}
+	return due
 }
 
 // Permits are scarce if fewer than logTurns calls start within scarceGap.
@@ -240,8 +249,9 @@ func (w *worker) finish(c attempt, v send.Result) (forPace pace.Failure) {
 	}
 	for _, f := range v.Failures {
 		isFirstFailure := !w.keyTurns.hasFailed(c.entries[f.Records[0]])
+		paidByRequeue := c.isPaidByRequeue(f)
 		w.failed(c, f, v)
-		l.backOff(w.sender, f, v, spilled)
+		l.backOff(w.sender, f, v, spilled, paidByRequeue)
 		if isFirstFailure || f.Unsent {
 			l.backoff.KeyFailed(f.Unsent)
 		}
