@@ -119,6 +119,8 @@ func (t *trend) measure(st *admin.Status, failing bool, now time.Time) (history.
 		c.accepted += sh.AppendedRecords
 	}
 	for i := range st.Sinks {
+		c.delivered += st.Sinks[i].Requeued.Delivered
+		c.errors += st.Sinks[i].Requeued.Failed
 		for _, sh := range st.Sinks[i].Shards {
 			c.delivered += sh.Drain.Delivered
 			c.errors += sh.Drain.Failed
