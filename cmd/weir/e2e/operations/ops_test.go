@@ -403,7 +403,7 @@ func TestFullLogIsReported(t *testing.T) {
 	weirtest.PushText(t, dir, "goes on")
 }
 
-// Without the daemon's configuration, a command does not know its sinks and keys, and must say so.
+// Without the daemon's configuration, a command does not know its keys, and must say so.
 func TestCommandsAskForTheConfiguration(t *testing.T) {
 	top := t.TempDir()
 	key := filepath.Join(top, "weir.key")
@@ -414,8 +414,7 @@ func TestCommandsAskForTheConfiguration(t *testing.T) {
 		config   string
 		commands []string
 	}{
-		"sinks": {"[[sink]]\nname = 'a'\ntype = 'discard'\n", []string{"deadletter list", "deadletter export"}},
-		"key":   {fmt.Sprintf("[wab]\nkey_file = %q\n", key), []string{"key list", "segment dump", "segment verify"}},
+		"key": {fmt.Sprintf("[wab]\nkey_file = %q\n", key), []string{"key list", "segment dump", "segment verify"}},
 	} {
 		dir, config := filepath.Join(top, name), filepath.Join(top, name+".toml")
 		if err := os.WriteFile(config, []byte(c.config), 0o600); err != nil {

@@ -7,6 +7,8 @@ import (
 
 // OrderKeys describes the keys of a sink with drain.order_key.
 type OrderKeys struct {
+	// Template is the setting. Only the admin socket shows it.
+	Template string `json:"template,omitempty"`
 	// NeverOvertake is set if a dead letter blocks its key.
 	NeverOvertake bool `json:"never_overtake"`
 	// Stuck counts the keys whose first record has failed, and is in the dead-letter queue.

@@ -80,13 +80,10 @@ func (l *letters) close() error {
 
 // openLetters opens the named sink's dead letters, or those of all sinks if the name is empty. A
 // named sink does not have to be configured any longer.
-func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error) {
+func openLetters(cfg config.Config, sinks letterSinks, sink string, readOnly bool) (*letters, error) {
 	names := []string{inventory.PresentName(cfg.WAB.Dir, sink)}
 	if sink == "" {
-		names = nil
-		for _, s := range cfg.AllSinks() {
-			names = append(names, s.Name)
-		}
+		names = sinks.names
 	}
 	codec, err := cfg.WAB.Codec()
 	if err != nil {
@@ -98,7 +95,6 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 	routes, _ := inventory.ReadNumbers(cfg.WAB.Dir) // without them, letters are shown as they are stored
 	l := &letters{opener: routes.Opening(0).Opener()}
 	l.events = original.NewReader(l.opener)
-	orderKeys := cfg.OrderKeys()
 	for _, name := range names {
 		dir, err := vfs.OpenDir(filepath.Join(cfg.WAB.Dir, datadir.DeadLetterDir(name)))
 		if len(names) > 1 && errors.Is(err, os.ErrNotExist) {
@@ -114,9 +110,9 @@ func openLetters(cfg config.Config, sink string, readOnly bool) (*letters, error
 			return nil, errors.Join(err, l.close())
 		}
 		l.stores = append(l.stores, admin.LetterStore{
-			OrderKey: func() field.Template { return orderKeys[name] },
-			Removed:  !cfg.HasSink(name),
-			Sink:     name, Store: store, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn() && cfg.HasSink(name),
+			OrderKey: func() field.Template { return sinks.orderKeys[name] },
+			Removed:  !sinks.has(name),
+			Sink:     name, Store: store, Outboxes: cfg.Outboxes(), HandsOff: cfg.Handoff.IsOn() && sinks.has(name),
 			Dropping: func(letters []record.Coordinate) error { return countDropped(cfg.WAB.Dir, name, letters) },
 		})
 	}
@@ -133,7 +129,11 @@ func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) 
 		if err != nil {
 			return err
 		}
-		l, err := openLetters(cfg, *sink, true)
+		sinks := configuredSinks(cfg)
+		if !hasConfig(cmd) {
+			sinks = discoverSinks(cmd.Context(), cfg)
+		}
+		l, err := openLetters(cfg, sinks, *sink, true)
 		if err == nil {
 			l.standby = checkStandby(cmd.Context(), cfg.Admin.Socket)
 			err = run(l, args)
@@ -143,7 +143,7 @@ func withLetters(cmd *cobra.Command, run func(l *letters, args []string) error) 
 				err = errors.Join(err, l.standby)
 			}
 			if *sink == "" && len(args) == 0 {
-				l.addRemoved(cfg)
+				l.addRemoved(cfg, sinks)
 				if leftOut := admin.LeftOut(l.stores); leftOut != nil {
 					fmt.Fprintln(cmd.ErrOrStderr(), "weir:", leftOut)
 				}

@@ -42,11 +42,15 @@ func configFlags(cmd *cobra.Command) func() (config.Config, error) {
 	return loader(cmd, config.LoadWithoutDelivery)
 }
 
+// hasConfig reports whether cmd reads a configuration, beside its flags and single variables.
+func hasConfig(cmd *cobra.Command) bool {
+	return cmd.Flags().Changed("config") || configFile(cmd) != "" || os.Getenv(socketpath.TextVariable) != ""
+}
+
 // askForConfig adds a hint to an error that the daemon's sinks or keys would explain, unless cmd has
 // read a configuration.
 func askForConfig(cmd *cobra.Command, err error) error {
-	hasText := os.Getenv(socketpath.TextVariable) != ""
-	if err == nil || cmd.Flags().Changed("config") || configFile(cmd) != "" || hasText {
+	if err == nil || hasConfig(cmd) {
 		return err
 	}
 	const hint = "if the daemon has a configuration file, pass it with --config"

@@ -114,6 +114,9 @@ func (rp *reporter) status(owner bool, askDisk func() (facts diskFacts, isCurren
 		rp.sinks.deliveries[i].tellBacklog(uint64(left.ToSend()))
 		state.Sources, state.MaxBacklogBytes = s.Source, s.BacklogLimit(st.MaxBytes)
 		state.Paths, state.OrderedBy = s.Paths, cfg.OrderSetting(s)
+		if owner && state.OrderKeys != nil {
+			state.OrderKeys.Template = cfg.DrainOf(s).OrderKey
+		}
 		if rp.sinks.deliveries[i].parallel() {
 			state.OrderedBy = ""
 		}
