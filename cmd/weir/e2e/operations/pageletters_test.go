@@ -105,8 +105,19 @@ func TestTheTableOfLettersIsTrueAndStaysInPlace(t *testing.T) {
 	v.awaitText("dead", "c-119")
 	v.do(chromedp.Focus("#dead-contains"), chromedp.KeyEvent("c-77\r"))
 	v.awaitText("dead-range", "1 to 1 of 1")
-	eval[string](v, `document.getElementById("dead-contains").value = ""`)
-	v.do(chromedp.KeyEvent("\r"))
+	id := eval[string](v, `document.querySelector("#dead .id button").textContent`)
+	request := eval[string](v, `document.getElementById("dead").innerText.match(/r\d+-x/)[0]`)
+	search := func(text string) {
+		eval[string](v, `document.getElementById("dead-contains").value = ""`)
+		v.do(chromedp.KeyEvent(text + "\r"))
+	}
+	for _, text := range []string{id, request} {
+		search("absent")
+		v.awaitText("dead-range", "No records")
+		search(text)
+		v.awaitText("dead", "c-77")
+	}
+	search("")
 	v.awaitText("dead-range", "1 to 100 of 120")
 
 	v.do(chromedp.Focus("#dead-by"), chromedp.KeyEvent("in\r"))
@@ -144,9 +155,11 @@ func TestTheTableOfLettersIsTrueAndStaysInPlace(t *testing.T) {
 	v.awaitText("dead-range", "of 119")
 	v.point([2]float64{1, 1})
 
+	// A reason whose letters are all delivered keeps its row while it has the focus, but not its count.
 	v.press("#reasons tr:nth-child(2) .acts button:nth-child(2)")
 	v.awaitText("requeues", "108 delivered")
 	v.awaitText("dead-range", "1 to 11 of 11")
+	v.awaitText("reasons", "default\t0\tgone")
 }
 
 func TestThePageKnowsWhoHasStopped(t *testing.T) {

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"iter"
@@ -12,6 +13,7 @@ import (
 	"github.com/weir-agent/weir/cmd/weir/internal/original"
 	"github.com/weir-agent/weir/drain/deadletter"
 	"github.com/weir-agent/weir/internal/format/field"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // LetterFilter selects the letters that meet all of its conditions. The zero value selects all.
@@ -28,6 +30,8 @@ type LetterFilter struct {
 	Group  *string `json:"group,omitempty"`
 	// Contains is a text in the order key, the fields or the body.
 	Contains string `json:"contains,omitempty"`
+	// Search is the page's one box. It is a text for Contains or for Reason, or the beginning of the record's id.
+	Search string `json:"search,omitempty"`
 }
 
 // UnmarshalJSON refuses an unknown condition, because a drop without it would take too much.
@@ -106,7 +110,11 @@ func (s LetterStore) Select(f LetterFilter, events *original.Reader) iter.Seq2[d
 			if f.Key != "" && keyOf(l) != f.Key {
 				return false
 			}
-			return f.Contains == "" || events.Event(l.Record, l.Shard, orderKey).Contains(f.Contains)
+			has := func(text string) bool { return events.Event(l.Record, l.Shard, orderKey).Contains(text) }
+			if f.Contains != "" && !has(f.Contains) {
+				return false
+			}
+			return f.Search == "" || has(f.Search) || hasReason(l, f.Search) || hasID(events, l, f.Search)
 		}
 		for letter, err := range s.Failures() {
 			isWanted := err != nil || f.matchesFailure(&letter) && matchesEvent(&letter)
@@ -118,15 +126,30 @@ func (s LetterStore) Select(f LetterFilter, events *original.Reader) iter.Seq2[d
 }
 
 func (f LetterFilter) matchesFailure(l *deadletter.Letter) bool {
-	hasReason := func(reason string) bool { return strings.Contains(strings.ToLower(reason), strings.ToLower(f.Reason)) }
 	switch {
 	case f.Status != nil && l.Status != *f.Status:
 	case l.Died.Before(f.Since):
 	case !f.Until.IsZero() && !l.Died.Before(f.Until):
-	case f.Reason != "" && !hasReason(l.Reason) && !hasReason(generalReason(l.Reason)):
+	case f.Reason != "" && !hasReason(l, f.Reason):
 	case f.Group != nil && generalReason(l.Reason) != *f.Group:
 	default:
 		return true
 	}
 	return false
+}
+
+// hasReason reports whether text is in the reason of a letter or in its general form, in any case.
+func hasReason(l *deadletter.Letter, text string) bool {
+	has := func(reason string) bool { return strings.Contains(strings.ToLower(reason), strings.ToLower(text)) }
+	return has(l.Reason) || has(generalReason(l.Reason))
+}
+
+// leastSearchedDigits keeps a search for a number from finding ids by chance.
+const leastSearchedDigits = 8
+
+// hasID reports whether text begins the id of a letter, or the id that its record has of its own.
+func hasID(events *original.Reader, l *deadletter.Letter, text string) bool {
+	digits := digitsOf(text)
+	begins := func(id record.ID) bool { return strings.HasPrefix(hex.EncodeToString(id[:]), digits) }
+	return len(digits) >= leastSearchedDigits && (begins(l.ID) || begins(events.ID(l.Record)))
 }

@@ -69,8 +69,10 @@ const (
 	// publicBytes limits the payloads that a list for the port reads, and publicInterval how often it does so.
 	publicBytes    = 64 << 20
 	publicInterval = 2 * time.Second
-	// restFactor is how many times as long as a scan took the same query waits for the next.
+	// After a scan, the same query waits restFactor times as long as the scan took beyond quickScan. So the list of a
+	// small queue is always current, and that of a huge one takes a tenth of a core.
 	restFactor = 9
+	quickScan  = 500 * time.Millisecond
 )
 
 // letterQuery selects a page of letters.
@@ -139,7 +141,7 @@ func (c *letterLister) cached(ctx context.Context, query string, leastRest time.
 		c.last = list
 		c.query = query
 		c.changes = changes
-		c.restsTil = time.Now().Add(max(leastRest, restFactor*time.Since(began)))
+		c.restsTil = time.Now().Add(max(leastRest, restFactor*(time.Since(began)-quickScan)))
 	}
 	return list
 }

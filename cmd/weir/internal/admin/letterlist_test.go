@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -151,4 +152,58 @@ func TestARequeueCountsAsDeliveredOnlyWhatWasNotGivenUp(t *testing.T) {
 	a.balance.GivenUp++
 	call(a.owner, http.MethodPost, "/api/v1/deadletter/drop", fmt.Sprintf(`{"ids":[%q]}`, a.letters[2].ID))
 	want(Requeue{Pending: 1, Delivered: 1, Dead: 1, Gone: 1})
+}
+
+func TestALaterRequeueLeavesTheOutcomeOfAnEarlierOne(t *testing.T) {
+	a := newLetterAPI(t, 3)
+	call(a.owner, http.MethodPost, "/api/v1/deadletter/requeue", `{"all":true}`)
+	a.failAgain(a.letters[0], a.letters[1].As(deadletter.Failed)) // the third is still pending
+	call(a.owner, http.MethodPost, "/api/v1/deadletter/requeue", `{"all":true}`)
+	if err := a.store.Delivered(t.Context(), a.letters[0].ID, a.letters[1].ID, a.letters[2].ID); err != nil {
+		t.Fatal(err)
+	}
+	got := a.list(a.owner, "").Requeues
+	want := []Requeue{
+		{At: got[0].At, Sink: "api", Records: 3, Delivered: 3},
+		{At: got[1].At, Sink: "api", Records: 3, Dead: 1, Parked: 1, Delivered: 1},
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestOnlyASlowScanDelaysTheNext(t *testing.T) {
+	for took, isCurrent := range map[time.Duration]bool{quickScan: true, 2 * quickScan: false} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newLetterAPI(t, 1)
+			lister := &letterLister{stores: []LetterStore{{Store: a.store}}}
+			scans := 0
+			scan := func() Letters {
+				scans++
+				time.Sleep(took)
+				return Letters{}
+			}
+			lister.cached(t.Context(), "", 0, scan)
+			a.failAgain(a.letters[0])
+			lister.cached(t.Context(), "", 0, scan)
+			if (scans == 2) != isCurrent {
+				t.Errorf("%d scans of %v each", scans, took)
+			}
+		})
+	}
+}
+
+func TestTheSearchFindsEventsReasonsAndIDs(t *testing.T) {
+	a := newLetterAPI(t, 4)
+	a.letters[2].Reason = "no address (request Req-7f3a)"
+	a.failAgain(a.letters[2])
+	id := a.letters[3].ID.String()
+	for text, want := range map[string]int64{
+		"c1\"": 2, "req-7f3a": 1, id: 1, strings.TrimPrefix(id, "sha256:")[:12]: 1, id[:len("sha256:")+4]: 0, "absent": 0,
+	} {
+		where, _ := json.Marshal(LetterFilter{Search: text})
+		if got := a.list(a.owner, "where="+url.QueryEscape(string(where))).Selected; got != want {
+			t.Errorf("%q finds %d letters, want %d", text, got, want)
+		}
+	}
 }

@@ -9,7 +9,8 @@ import (
 	"github.com/weir-agent/weir/wab/record"
 )
 
-// Requeue says what has become of the letters that an operator has requeued at one sink.
+// Requeue says what has become of the letters that an operator has requeued at one sink. A letter counts here until it
+// is delivered, dead or requeued again. What happens to it afterwards changes no count.
 type Requeue struct {
 	At   time.Time `json:"at"`
 	Sink string    `json:"sink"`
@@ -42,13 +43,18 @@ type requeueLog struct {
 
 type followedRequeue struct {
 	Requeue
-	store       *deadletter.Store
-	letters     []record.ID // those that were in the store at the last look; nil once none waits
-	undelivered uint64      // at the last look
+	store   *deadletter.Store
+	letters []record.ID // those that were pending or parked at the last look
+	// passedOn counts the parked letters that a later requeue follows instead.
+	passedOn    int
+	undelivered uint64 // at the last look
 }
 
-// add begins to follow letters that have been requeued. undelivered is the number from before that.
-func (r *requeueLog) add(s LetterStore, chunks [][]record.ID, undelivered uint64) {
+// follow calls requeue, which must requeue the letters in chunks, and then follows them.
+func (r *requeueLog) follow(s LetterStore, chunks [][]record.ID, requeue func()) {
+	undelivered := r.undelivered(s.Sink)
+	r.passOn(s.Store, chunks)
+	requeue()
 	n := 0
 	for _, ids := range chunks {
 		n += len(ids)
@@ -57,12 +63,41 @@ func (r *requeueLog) add(s LetterStore, chunks [][]record.ID, undelivered uint64
 		return
 	}
 	f := &followedRequeue{
-		Requeue: Requeue{At: time.Now(), Sink: s.Sink, Records: n}, store: s.Store, undelivered: undelivered,
+		Requeue: Requeue{At: time.Now(), Sink: s.Sink, Records: n}, store: s.Store, letters: slices.Concat(chunks...),
+		undelivered: undelivered,
 	}
-	f.letters = slices.Concat(chunks...)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.all = append(r.all[max(0, len(r.all)+1-keptRequeues):], f)
+}
+
+// passOn makes the earlier requeues keep their outcome for letters that are about to be requeued again. A letter that
+// is still pending stays, because its next attempt is that of both requeues.
+func (r *requeueLog) passOn(store *deadletter.Store, chunks [][]record.ID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, f := range r.all {
+		if f.store != store || len(f.letters) == 0 {
+			continue
+		}
+		f.look(r.undelivered)
+		isPassedOn := map[record.ID]bool{} // of the parked letters
+		for _, id := range f.letters {
+			if kind, exists := store.KindOf(id); exists && kind != deadletter.Requeued {
+				isPassedOn[id] = false
+			}
+		}
+		for _, ids := range chunks {
+			for _, id := range ids {
+				if _, isParked := isPassedOn[id]; isParked {
+					isPassedOn[id] = true
+				}
+			}
+		}
+		before := len(f.letters)
+		f.letters = slices.DeleteFunc(f.letters, func(id record.ID) bool { return isPassedOn[id] })
+		f.passedOn += before - len(f.letters)
+	}
 }
 
 // report returns the requeues, the newest first.
@@ -71,7 +106,7 @@ func (r *requeueLog) report() (all []Requeue) {
 	defer r.mu.Unlock()
 	r.all = slices.DeleteFunc(r.all, func(f *followedRequeue) bool { return time.Since(f.At) > requeueKeptFor })
 	for _, f := range slices.Backward(r.all) {
-		if f.letters != nil {
+		if len(f.letters) > 0 {
 			f.look(r.undelivered)
 		}
 		all = append(all, f.Requeue)
@@ -79,15 +114,16 @@ func (r *requeueLog) report() (all []Requeue) {
 	return all
 }
 
+// look brings the counts up to date.
 func (f *followedRequeue) look(undelivered func(sink string) uint64) {
 	f.Pending = 0
-	f.Parked = 0
-	f.Dead = 0
-	before := len(f.letters)
+	f.Parked = f.passedOn
+	left := 0
 	f.letters = slices.DeleteFunc(f.letters, func(letter record.ID) bool {
 		kind, exists := f.store.KindOf(letter)
 		switch {
 		case !exists:
+			left++
 		case kind == deadletter.Requeued:
 			f.Pending++
 		case kind == deadletter.Dead:
@@ -95,17 +131,17 @@ func (f *followedRequeue) look(undelivered func(sink string) uint64) {
 		default:
 			f.Parked++
 		}
-		return !exists
+		return !exists || kind == deadletter.Dead
 	})
 	now := undelivered(f.Sink)
 	if now == f.undelivered {
-		f.Delivered += before - len(f.letters)
+		f.Delivered += left
 	} else {
-		f.Gone += before - len(f.letters)
+		f.Gone += left
 	}
 	f.undelivered = now
-	if f.Pending+f.Parked == 0 {
-		f.letters = nil
+	if len(f.letters) == 0 {
+		f.letters = nil // frees the array
 	}
 }
 

@@ -116,21 +116,20 @@ func ChangeLetters(ctx context.Context, stores []LetterStore, opener *opening.Op
 			do = s.Drop
 			errs = append(errs, s.announceDrop(chunks))
 		}
-		isFollowed := verb == "requeue" && change.requeues != nil
-		var undelivered uint64
-		if isFollowed {
-			undelivered = change.requeues.undelivered(s.Sink)
-		}
-		for _, some := range chunks {
-			changed, err := do(ctx, some...)
-			res.Changed += changed
-			if change.IsSearch() { // The drain may have delivered some of them since they were selected.
-				err = withoutNotFound(err)
+		apply := func() {
+			for _, some := range chunks {
+				changed, err := do(ctx, some...)
+				res.Changed += changed
+				if change.IsSearch() { // The drain may have delivered some of them since they were selected.
+					err = withoutNotFound(err)
+				}
+				errs = append(errs, err)
 			}
-			errs = append(errs, err)
 		}
-		if isFollowed {
-			change.requeues.add(s, chunks, undelivered)
+		if verb == "requeue" && change.requeues != nil {
+			change.requeues.follow(s, chunks, apply)
+		} else {
+			apply()
 		}
 	}
 	if change.IsSearch() && verb != PreviewDrop {

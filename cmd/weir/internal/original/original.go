@@ -91,6 +91,15 @@ func (r *Reader) Key(stored record.Record, shard int, key field.Template) string
 	return string(r.fields.Open(&stored, shard).Key(key))
 }
 
+// ID returns the id under which sinks get a stored record. A row and a forwarded record have one of their own.
+func (r *Reader) ID(stored record.Record) record.ID {
+	restored := stored
+	if _, err := r.opener.Identify(&restored); err != nil {
+		return stored.ID
+	}
+	return restored.ID
+}
+
 // Event returns the event of a stored record. key may be the zero template.
 func (r *Reader) Event(stored record.Record, shard int, key field.Template) Event {
 	e := Event{OrderKey: r.Key(stored, shard, key)}

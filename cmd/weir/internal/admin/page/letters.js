@@ -4,7 +4,7 @@
 // A row belongs to one letter or reason for as long as it is shown, and only its texts change. While the pointer is over
 // a table, no row of it moves or leaves, so a click reaches the row that it was meant for.
 
-/* global $, advise, count, dateAndTime, labelCells, make, put, records, request, size, timeOfDay, visible */
+/* global $, advise, count, dateAndTime, labelCells, make, now, put, records, request, size, timeOfDay, visible */
 
 // short returns an id prefix that the weir commands accept.
 const short = id => id.replace("sha256:", "").slice(0, 12);
@@ -18,6 +18,10 @@ const letterView = {
 	asked: 0, // the number of the latest request; an earlier answer is out of date
 	isLoading: false,
 };
+
+// For a while after a requeue, the list is read this often, in milliseconds, instead of with each status.
+const requeueInterval = 400;
+const requeueWatchedFor = 30000;
 
 const setText = (e, text) => { if (e.textContent !== text) e.textContent = text; };
 // A button that is disabled would lose the focus.
@@ -52,7 +56,8 @@ function steadily(change) {
 /**
  * syncRows makes a table show items. A row whose item is gone stays, marked as such, while it may be in use.
  * @param {HTMLTableElement} table
- * @param {{key: (item: any) => string, create: (item: any) => HTMLElement, update: (row: HTMLElement, item: any) => void}} kind
+ * @param {{key: (item: any) => string, create: (item: any) => HTMLElement, update: (row: HTMLElement, item: any) => void,
+ *   leave?: (row: HTMLElement) => void}} kind
  * @param {any[]} items
  */
 function syncRows(table, kind, items) {
@@ -67,6 +72,7 @@ function syncRows(table, kind, items) {
 			row.classList.add("gone");
 			setText(row.querySelector(".state"), row.dataset.dropped ? "dropped" : "gone");
 			for (const b of row.querySelectorAll(".acts button")) setEnabled(b, false);
+			kind.leave?.(row);
 		} else {
 			if (hasFocus) table.parentElement.focus({ preventScroll: true });
 			row.remove();
@@ -228,6 +234,7 @@ function reasonRows() {
 			setEnabled(list, true);
 			setEnabled(requeue, !row.dataset.busy && g.requeued < g.records);
 		},
+		leave: row => setText(cellOf(row, "records"), "0"),
 	};
 }
 
@@ -239,7 +246,7 @@ function selectLetters({ sink = letterView.sink, where = letterView.where, pages
 	$("dead").dataset.head = "";
 	if (!isOtherPage) $("reasons").dataset.head = "";
 	$("dead-region").scrollTop = 0;
-	$("dead-contains").value = where.contains || "";
+	$("dead-contains").value = where.search || "";
 	$("dead-by").value = where.key_field || "";
 	const without = (...names) => Object.fromEntries(Object.entries(where).filter(([name]) => !names.includes(name)));
 	const remove = (text, selection) => button(`✕ ${visible(text)}`, () => selectLetters(selection), { "aria-label": "remove the condition " + text, title: text });
@@ -341,6 +348,8 @@ async function loadLetters() {
 	view.list = list;
 	if (list.letters.length === 0 && view.pages.length > 0 && !hasPointer($("dead"))) selectLetters({ pages: view.pages.slice(0, -1) });
 	else steadily(showLetters);
+	const isWatched = r => r.pending > 0 && now() - Date.parse(r.at) < requeueWatchedFor;
+	if (!list.error && list.requeues?.some(isWatched)) setTimeout(() => { if (asked === view.asked) loadLetters(); }, requeueInterval);
 }
 
 // followLetters is called with each new status.
@@ -353,7 +362,7 @@ function startLetters() {
 	const view = letterView;
 	$("dead-search").addEventListener("submit", event => {
 		event.preventDefault();
-		const where = { ...view.where, contains: $("dead-contains").value.trim(), key_field: $("dead-by").value.trim() };
+		const where = { ...view.where, search: $("dead-contains").value.trim(), key_field: $("dead-by").value.trim() };
 		if (where.key_field !== (view.where.key_field || "")) delete where.key;
 		selectLetters({ where });
 	});
