@@ -54,6 +54,8 @@ type database struct {
 	conn     *pgconn.PgConn // nil until the first connect
 	user     string         // of conn
 	queries  atomic.Uint64
+
+	dial pgconn.DialFunc // nil, except in tests
 }
 
 // preambleFor returns the statements that begin each transaction.
@@ -81,6 +83,9 @@ func (db *database) connect(ctx context.Context) error {
 	config, err := db.login.Config()
 	if err != nil {
 		return fmt.Errorf("%s.%w", section, err)
+	}
+	if db.dial != nil {
+		config.DialFunc = db.dial
 	}
 	db.user = config.User
 	db.conn, err = pgconn.ConnectConfig(ctx, &config.Config)
