@@ -3,6 +3,7 @@
 package outboxsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +34,9 @@ type world struct {
 	*testing.T
 	db            *server
 	healthy, weak *endpoint
+	// walBytes and disk are those of the next weir, if they are set.
+	walBytes int64
+	disk     *vfstest.Injector
 }
 
 type endpoint struct {
@@ -70,8 +75,9 @@ func simulate(t *testing.T, run func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, db: newServer(), healthy: &endpoint{name: "healthy"}, weak: &endpoint{name: "weak"}}
 		w.db.deleting = func(r tableRow) {
-			if !slices.Contains(w.healthy.bodies(), r.body) || !slices.Contains(w.weak.bodies(), r.body) {
-				t.Errorf("%s is deleted, although a sink lacks it", r.body)
+			body, _, _ := strings.Cut(r.body, " ") // the rest is padding
+			if !slices.Contains(w.healthy.bodies(), body) || !slices.Contains(w.weak.bodies(), body) {
+				t.Errorf("%s is deleted, although a sink lacks it", body)
 			}
 		}
 		run(w)
@@ -101,8 +107,10 @@ func (w *world) start() (source *Source, stop func()) {
 			Name: e.name, Destination: e.name, Columns: []string{"Aggregate"}, IsOrdered: true, OrderColumn: "Aggregate",
 		})
 	}
-	e, err := engine.Open(vfstest.NewDisk(), engine.Options{
-		WAL:   wab.Options{SegmentBytes: wab.MinSegmentBytes, MinFreeBytes: -1, Sources: true},
+	disk := cmp.Or(w.disk, vfstest.NewInjector(vfstest.NewDisk()))
+	w.disk = nil
+	e, err := engine.Open(disk, engine.Options{
+		WAL:   wab.Options{SegmentBytes: wab.MinSegmentBytes, MaxBytes: w.walBytes, MinFreeBytes: -1, Sources: true},
 		Sinks: func(*engine.Engine) ([]engine.Sink, error) { return all, nil }, Log: log, Unlimited: log,
 	})
 	if err != nil {
@@ -372,5 +380,71 @@ func TestARelayThatLosesItsLeaseStopsSending(t *testing.T) {
 		}
 		time.Sleep(30 * time.Second)
 		w.wantDone(bodies)
+	})
+}
+
+func TestARowThatATriggerKeepsIsNotRepeated(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.db.triggerKeeps = 2
+		bodies := w.insert(1, 3)
+		source, _ := w.start()
+		time.Sleep(10 * time.Second)
+		w.wantDone(bodies, 2)
+		if st := source.Stats(); st.KeptRows != 1 || !strings.Contains(st.KeptReason, "trigger") {
+			w.Errorf("the status is %+v", st)
+		}
+	})
+}
+
+// insertLarge is like insert for rows of about that size.
+func (w *world) insertLarge(rows, size int) []string {
+	bodies := w.insert(1, rows)
+	for i, body := range bodies {
+		w.db.put(i+1, "1", body+" "+strings.Repeat("x", size))
+	}
+	return bodies
+}
+
+func TestAFetchThatEndsEarlySkipsNoRow(t *testing.T) {
+	simulate(t, func(w *world) {
+		bodies := append(w.insertLarge(2, maxFetchBytes/2), w.insert(3, 3)...)
+		source, _ := w.start()
+		time.Sleep(time.Second)
+		w.wantDone(bodies)
+		if st := source.Stats(); st.Errors != 0 {
+			w.Errorf("the status is %+v", st)
+		}
+	})
+}
+
+func TestLargeRowsAreReadOnlyAsFarAsTheWindowHasRoom(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.walBytes = 8 << 20
+		w.weak.setDown(true)
+		bodies := w.insertLarge(testMaxRows, appendBytes)
+		source, _ := w.start()
+		time.Sleep(5 * time.Second)
+		fitting := source.relay.host.Copies.Window().Bytes / appendBytes
+		if st := source.Stats(); st.ReadRows != uint64(fitting) || !strings.HasSuffix(st.Limit, "MiB") {
+			w.Errorf("want %d rows: the status is %+v", fitting, st)
+		}
+		w.weak.setDown(false)
+		time.Sleep(5 * time.Second)
+		w.wantDone(bodies)
+	})
+}
+
+func TestARelayThatCannotStoreMakesWayForAStandby(t *testing.T) {
+	simulate(t, func(w *world) {
+		disk := vfstest.NewInjector(vfstest.NewDisk())
+		w.disk = disk
+		w.start()
+		time.Sleep(time.Second)
+		w.start()
+		disk.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: syscall.EIO, Sticky: true})
+		bodies := w.insert(1, 3)
+		time.Sleep(3 * standbyInterval)
+		w.wantDone(bodies)
+		disk.Clear()
 	})
 }

@@ -35,6 +35,8 @@ type server struct {
 	statements map[string]int // by their kinds
 	// refuses, unless it is nil, returns the SQLSTATE with which a statement about those keys fails, or "".
 	refuses func(kind string, keys []string) string
+	// triggerKeeps is the key of a row that a trigger keeps in the table, or 0.
+	triggerKeeps int
 	// The connection breaks before or after the query with that number has taken effect.
 	cutBefore, cutAfter int
 }
@@ -191,6 +193,7 @@ func (s *server) run(kind, sql string) (rows [][]string, tag string) {
 		c := usualCatalog()
 		c.Server = s.id
 		c.Now = float64(time.Now().Unix())
+		c.Outbox.HasTriggers = s.triggerKeeps != 0
 		c.Leases.IsUnused = len(s.leaseRows) == 0
 		text, _ := json.Marshal(c)
 		return [][]string{{string(text)}}, ""
@@ -211,7 +214,8 @@ func (s *server) run(kind, sql string) (rows [][]string, tag string) {
 	case "remember":
 		s.remember(sql)
 	case "finish":
-		return nil, fmt.Sprint("DELETE ", s.finish(sql))
+		kept, deleted := s.finish(sql)
+		return kept, fmt.Sprint("DELETE ", deleted)
 	case "fetch":
 		return s.fetch(sql), ""
 	case "look up":
@@ -262,19 +266,23 @@ func (s *server) remember(sql string) {
 	}
 }
 
-func (s *server) finish(sql string) (deleted int) {
+func (s *server) finish(sql string) (kept [][]string, deleted int) {
 	if find(`= TEXT THEN concat`, sql)[0] != s.id {
-		return 0
+		return nil, 0
 	}
 	xmins := arrayIn(sql, 1)
 	for i, key := range arrayIn(sql, 0) {
-		if r, exists := s.rows[number(key)]; exists && r.xmin == xmins[i] {
+		switch r, exists := s.rows[number(key)]; {
+		case !exists || r.xmin != xmins[i]:
+		case number(key) == s.triggerKeeps:
+			kept = append(kept, []string{strconv.Itoa(i + 1), r.xmin})
+		default:
 			s.deleting(r)
 			delete(s.rows, number(key))
 			deleted++
 		}
 	}
-	return deleted
+	return kept, deleted
 }
 
 func (s *server) fetch(sql string) [][]string {
