@@ -26,7 +26,7 @@ type Requeue struct {
 }
 
 const (
-	keptRequeues = 5
+	keptRequeues = 16 // a requeue at all sinks has that many at most
 	// maxFollowedLetters bounds the memory of one requeue at 4 MiB. A larger one is not followed.
 	maxFollowedLetters = 1 << 17
 	requeueKeptFor     = 24 * time.Hour

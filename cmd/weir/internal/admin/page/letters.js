@@ -260,8 +260,10 @@ function selectLetters({ sink = letterView.sink, where = letterView.where, pages
 }
 
 function describeRequeue(r) {
+	const hasStuckKeys = letterView.status.sinks.some(s => s.name === r.sink && s.order_keys?.stuck > 0);
 	const parts = [
-		[r.pending, "under way"], [r.delivered, "delivered"], [r.gone, "delivered or given up"],
+		[r.pending, hasStuckKeys ? "under way or waiting for a failing record of their order key" : "under way"],
+		[r.delivered, "delivered"], [r.gone, "delivered or given up"],
 		[r.parked, "parked again"], [r.dead, "dead again"],
 	].filter(([n]) => n > 0).map(([n, text]) => `${count(n)} ${text}`);
 	return `Requeue of ${records(r.records)} for ${r.sink} at ${timeOfDay(Date.parse(r.at))}: ${parts.join(", ")}.`;

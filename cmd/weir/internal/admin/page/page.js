@@ -430,6 +430,7 @@ function show(st) {
 	setStale(false);
 	answers(st);
 	put("about", `${st.version}, up ${time(secondsSince(st.started))}, ${st.data_dir}. Times are in ${zoneName}.`);
+	put("h-rates", st.sinks.length > 1 ? "Records per second (mean of the sinks)" : "Records per second");
 	const hints = st.sinks.flatMap(s => (s.hints || []).map(remedy =>
 		({ level: "hint", fact: st.sinks.length > 1 ? `Hint for sink ${s.name}:` : "Hint:", remedy })));
 	const general = (st.hints || []).map(remedy => ({ level: "hint", fact: "Hint:", remedy }));
