@@ -440,11 +440,14 @@ func TestARelayThatCannotStoreMakesWayForAStandby(t *testing.T) {
 		w.disk = disk
 		w.start()
 		time.Sleep(time.Second)
-		w.start()
-		disk.Add(vfstest.Fault{Kinds: vfstest.SyncData, Err: syscall.EIO, Sticky: true})
+		standby, _ := w.start()
+		disk.Add(vfstest.Fault{Err: syscall.EIO, Sticky: true})
 		bodies := w.insert(1, 3)
 		time.Sleep(3 * standbyInterval)
 		w.wantDone(bodies)
+		if st := standby.Stats(); st.FinishedRows != 3 {
+			w.Errorf("the standby's status is %+v", st)
+		}
 		disk.Clear()
 	})
 }
