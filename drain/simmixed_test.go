@@ -26,6 +26,7 @@ var keptMixedSeeds = []uint64{
 	110,       // a busy key has no room left in the store
 	117,       // the store fails as a slow call moves; a stop follows the repair of the store
 	271,       // two saves of the cursor are torn
+	26441966,  // a slow call with a record without its key moves to the store, and the cursor is not saved
 	440922704, // dead letters fill half of the store under never_overtake
 }
 

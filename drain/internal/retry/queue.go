@@ -139,6 +139,9 @@ func (q *Queue) Health(id pace.Lane) send.Health {
 	return q.index.lane(id).health()
 }
 
+// InStore reports whether a record has a letter, also before the queue is Loaded.
+func (q *Queue) InStore(id record.ID) bool { return q.store.Has(id) }
+
 // KeysInStore returns those of the keys that wait for a letter. Until the queue is Loaded, that is all of them.
 func (q *Queue) KeysInStore(id pace.Lane, keys []order.ID) (inStore map[order.ID]bool) {
 	q.mu.Lock()

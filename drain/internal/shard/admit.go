@@ -136,7 +136,7 @@ func (w *pending) admit(b source.Batch) {
 		if records.Keys != nil {
 			records = w.keys.Block(records, w.mustWait(l, records), part.Stream)
 		}
-		w.enqueue(&subBatch{List: records, batch: batch, lane: l})
+		w.enqueueRead(&subBatch{List: records, batch: batch, lane: l})
 	}
 	w.tracker.Push(batch, b.SaveEnd && w.router.KeepsBatchKeys())
 }
@@ -151,7 +151,25 @@ func (w *pending) admitAhead(found source.List) {
 	}
 	batch := new(window.Batch)
 	batch.Charge(found.Size().Bytes)
-	w.enqueue(&subBatch{List: w.keys.Track(found, time.Now()), batch: batch, lane: l})
+	w.enqueueRead(&subBatch{List: w.keys.Track(found, time.Now()), batch: batch, lane: l})
+}
+
+// enqueueRead is enqueue for records that have just been read. A crash may have left some of them in the store too. If
+// those have an order key, they wait for their letters. Those that lack their key are spilled again here, or both
+// copies would be sent. A lane without keys sends both, because a resent batch must stay as it was.
+func (w *pending) enqueueRead(p *subBatch) {
+	w.enqueue(p)
+	var stored []int
+	for i, key := range p.Keys {
+		if key == 0 && w.retries.InStore(p.Records[i].ID) {
+			stored = append(stored, i)
+		}
+	}
+	if len(stored) == 0 {
+		return
+	}
+	spill := p.part(p.Pick(stored)).toSpill(time.Now())
+	w.outbox.replace(p, spill, p.part(p.Without(tally.Union(spill.Spans))))
 }
 
 // futureRanges returns the acknowledged ranges as they will be once the records that were admitted ahead are delivered.

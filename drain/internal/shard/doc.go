@@ -40,6 +40,7 @@
 //	blocked    storing    its key is stuck, and it is spilled
 //	ready      storing    it is spilled, for a stalled lane or a busy key, or the operator sets it aside
 //	ready      storing    it is a copy whose source knows that it is parked or dead
+//	ready      storing    it lacks its order key, and a crash has left it in the store too
 //	sending    delivered  the sink accepts it
 //	sending    ready      it is retried, its request is bisected, or the sink did not get to it
 //	sending    storing    it is to be parked, or the sink has named it as bad
