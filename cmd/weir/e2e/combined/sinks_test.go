@@ -89,6 +89,7 @@ func (h *history) changeSinks(event string, variant int, change func()) {
 		if !continues || regains {
 			d.allowRepeats()
 		}
+		h.notePassed(d, gained)
 		if !continues || len(gained) > 0 {
 			d.knownFrom = len(h.model.records)
 		}
@@ -115,6 +116,17 @@ func (h *history) gained(before, after *destination) []string {
 	return slices.DeleteFunc(slices.Clone(h.settings.sources()), func(source string) bool {
 		return before.selects(source) || !after.selects(source)
 	})
+}
+
+// notePassed frees from the order those records of a sink's new sources that it passed while it did not select them.
+// The sink starts these sources where the slowest sink is, so they can only come after the later records that it has.
+func (h *history) notePassed(d *destination, gained []string) {
+	for i, r := range h.model.records {
+		c := &d.claims[i]
+		if !c.routed && slices.Contains(gained, r.source) && r.number < d.newest[d.groupOf(r)] {
+			c.unordered = true
+		}
+	}
 }
 
 // routeEverySource gives the first sink the sources that have none, as weir demands.
