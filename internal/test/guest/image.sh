@@ -9,9 +9,14 @@ out=$1
 root=$out/root
 units=$root/etc/systemd/system
 
-packages=systemd,systemd-sysv,udev,dbus,kmod,linux-image-amd64,zstd,busybox-static,python3,iproute2,procps,e2fsprogs
+packages=systemd,systemd-sysv,udev,dbus,kmod,linux-image-amd64,zstd,busybox-static,iproute2,procps,e2fsprogs
 packages+=,dmsetup,nfs-kernel-server,iptables
 INITRD=No mmdebstrap --quiet --variant=minbase --dpkgopt=force-unsafe-io --include="$packages" trixie "$root"
+
+# The client needs a newer Python than Debian has. Compiling its library here saves the guest from doing so.
+micromamba create -qy -p "$root/usr/local/python" -c conda-forge python=3.15
+ln -s ../python/bin/python3 "$root/usr/local/bin/python3"
+chroot "$root" /usr/local/bin/python3 -m compileall -q -j 0 -x site-packages /usr/local/python/lib/python3.15
 
 echo guest >"$root/etc/hostname"
 echo '127.0.0.1 localhost guest' >"$root/etc/hosts"

@@ -86,7 +86,7 @@ configure_instance() { # USER [DATA_DIR]
 }
 
 configure_broker() {
-	weida broker config >/etc/weir/broker.toml
+	weida broker config init >/etc/weir/broker.toml
 }
 
 start_load() { # NAME [SOCKET]: returns after the first ack
