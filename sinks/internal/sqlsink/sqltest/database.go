@@ -100,7 +100,7 @@ func (d Database) WantMigrations(t *testing.T) {
 	} {
 		t.Run(m.from+" to "+m.to, func(t *testing.T) {
 			s := d.Create(t, m.from, "{.v}", "")
-			d.want(t, s, "{}", "NULL")
+			d.want(t, s, `{"v":null}`, "NULL")
 			d.must(t, fmt.Sprintf(d.Alter, m.to))
 			if stored := d.want(t, s, `{"v":`+m.json+`}`, m.text); stored == (m.text == rejected) {
 				t.Errorf("stored: %v", stored)
@@ -109,7 +109,7 @@ func (d Database) WantMigrations(t *testing.T) {
 	}
 	t.Run("a batch of which the old type takes a part", func(t *testing.T) {
 		s := d.Create(t, "int", "{.v}", "")
-		d.want(t, s, "{}", "NULL")
+		d.want(t, s, `{"v":null}`, "NULL")
 		d.must(t, fmt.Sprintf(d.Alter, "text"))
 		b := sinktest.BatchOf(`{"v":1.0}`, `{"v":1.5}`)
 		out := s.Deliver(t.Context(), b)
