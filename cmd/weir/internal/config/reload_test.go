@@ -22,6 +22,7 @@ var reloadBases = []struct {
 }{
 	{"", keys{"sink.type": `"file"`}},
 	{"source.weida.", keys{"source.weida.listen": `["127.0.0.1:1"]`, "source.weida.anybody": "true"}},
+	{"sink.id_from", keys{"sink.type": `"http"`, "sink.http.url": `"https://127.0.0.1:1"`}},
 	{"sink.http.", keys{"sink.http.url": `"https://127.0.0.1:1"`, "source.file.container": "true"}},
 	{"sink.http.", keys{"sink.http.url": `"https://127.0.0.1:1"`, "sink.http.preset": `"loki"`}},
 	{"sink.http.", keys{"sink.http.url": `"https://127.0.0.1:1"`, "sink.http.preset": `"elasticsearch"`}},
@@ -46,9 +47,12 @@ func otherValues(d setting.Description) (values []string) {
 	case d.Kind == "bool":
 		return []string{"true", "false"}
 	case d.Kind == "string":
-		return []string{`"{file}"`, `"seven"`, `"127.0.0.1:7"`, `"http://127.0.0.1:7"`}
+		return []string{`"{file}"`, `"seven"`, `"127.0.0.1:7"`, `"http://127.0.0.1:7"`, `"{.seven}"`}
 	}
-	return []string{"7", "7000", `{ seven = "{file}" }`, `["socket", "file"]`, `["127.0.0.1:7"]`, `[7]`, `"0660"`}
+	return []string{
+		"7", "7000", `{ seven = "{file}" }`, `["socket", "file"]`, `["127.0.0.1:7"]`, `[7]`, `"0660"`,
+		`["{.seven}=7"]`,
+	}
 }
 
 func (k keys) load(file string) (Config, error) {
@@ -110,6 +114,13 @@ func TestAReloadAppliesEverySettingOrAsksForARestart(t *testing.T) {
 			}
 		}
 	}
+	// A sink with only needs another beside it, for the other records.
+	withOnly := func(rule string) Config {
+		return mustLoadText(t, "[[sink]]\nname = 'rest'\ntype = 'discard'\n[[sink]]\nname = 'a'\ntype = 'file'\nonly = ['"+rule+"']")
+	}
+	running := withOnly("{.seven}=6")
+	checkReload(t, &running, withOnly("{.seven}=7"), "sink[1].only")
+	tried["sink.only"] = true
 	for _, d := range all {
 		// A key that is valid only together with others is covered by its declaration alone.
 		isApplied := slices.ContainsFunc(appliesOnReload, func(p string) bool { return strings.HasPrefix(d.Name, p) })
