@@ -18,6 +18,8 @@ type adoptedBacklog struct {
 	parting parting
 	// progressAt is when it was reserved, or when one of its records last was finished or died.
 	progressAt time.Time
+	// checkedAt is when the adopter last tried to list it.
+	checkedAt time.Time
 	// records counts the unfinished records of its objects.
 	records int64
 
@@ -229,6 +231,11 @@ func (b *adoptedBacklog) readAgain() {
 // isReading reports whether the log has yet to get some of its records.
 func (b *adoptedBacklog) isReading() bool {
 	return b.phase < reading || b.phase == reading && len(b.unread) > 0
+}
+
+// needsRecheck is true for a backlog that lasts long, whose folder may have got further objects; see copier.recheck.
+func (b *adoptedBacklog) needsRecheck() bool {
+	return b.phase == reading && b.refused.count == 0 && time.Since(b.checkedAt) >= idlePause
 }
 
 func (b *adoptedBacklog) hasOpenCopies() bool {

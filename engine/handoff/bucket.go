@@ -64,6 +64,9 @@ const (
 	// A request may take requestTimeout, and a further second for each slowestBytesPerSecond of its object.
 	requestTimeout        = 10 * time.Second
 	slowestBytesPerSecond = 32 << 10
+	// lateWriteTime is how long after its failure an upload is expected to take effect. A later one loses nothing, but
+	// may disturb the order; see copier.keepsMoved.
+	lateWriteTime = time.Minute
 	// parallelRequests limits the concurrent requests of one copier or adopter.
 	parallelRequests = 16
 	// A listing ends after maxListedEntries or maxListedPages.

@@ -269,7 +269,10 @@ func (c *copier) step(ctx context.Context) (hasMore bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	return len(unstored) > 0 || deleted > 0, c.releaseEmpty(ctx)
+	if err := c.releaseEmpty(ctx); err != nil {
+		return false, err
+	}
+	return len(unstored) > 0 || deleted > 0, c.recheck(ctx)
 }
 
 // upload stores the objects of a round. Meanwhile it encodes those that follow, which takes about as long.
@@ -290,6 +293,7 @@ func (c *copier) upload(ctx context.Context, unstored round) error {
 	for _, o := range unstored {
 		if o.upload.hasBegun() {
 			o.apply(uploadBegins)
+			o.backlog.writtenAt = time.Now()
 		}
 		if isStored, _, _ := o.upload.state(); isStored {
 			c.noteStored(o)
@@ -313,7 +317,7 @@ func (c *copier) noteStored(o *ownObject) {
 func (c *copier) deleteFinished(ctx context.Context) (int, error) {
 	var finished []*ownObject
 	for _, o := range c.objects {
-		if o.state == obsolete && len(finished) < deletesPerStep {
+		if o.state == obsolete && len(finished) < deletesPerStep && !c.keepsMoved(o) {
 			finished = append(finished, o)
 		}
 	}

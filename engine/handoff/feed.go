@@ -36,6 +36,9 @@ func (a *adopter) feedOnce(ctx context.Context) (bool, error) {
 	a.counts.waitsFor = ""
 	i := slices.IndexFunc(a.backlogs, (*adoptedBacklog).isReading)
 	if i < 0 {
+		if i := slices.IndexFunc(a.backlogs, (*adoptedBacklog).needsRecheck); i >= 0 {
+			return true, a.recheck(ctx, a.backlogs[i])
+		}
 		return a.reserve(), nil
 	}
 	b := a.backlogs[i]
@@ -95,6 +98,7 @@ func (a *adopter) count(b *adoptedBacklog) {
 }
 
 func (a *adopter) list(ctx context.Context, b *adoptedBacklog) error {
+	b.checkedAt = time.Now()
 	entries, isCut, err := a.client.list(ctx, b.name.folder())
 	if err != nil {
 		return err
@@ -110,6 +114,15 @@ func (a *adopter) list(ctx context.Context, b *adoptedBacklog) error {
 		a.reportRefusal(b)
 	}
 	return nil
+}
+
+// recheck lists a backlog that has been read. New objects get their time before the backlog is given back.
+func (a *adopter) recheck(ctx context.Context, b *adoptedBacklog) error {
+	err := a.list(ctx, b)
+	if len(b.unread) > 0 {
+		b.noteProgress()
+	}
+	return err
 }
 
 // forgetUnlisted forgets the objects that have failed a read, and that a listing lacks.

@@ -5,12 +5,16 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/weir-agent/weir/engine/account"
 	"github.com/weir-agent/weir/internal/storage/tally"
 )
 
 // This file has the life of a copier's backlogs: how one begins, is continued after a restart, is retired and ends.
+
+// maxRecheckedObjects fit into one page of a listing, so that copier.recheck hardly delays a copy.
+const maxRecheckedObjects = 1000
 
 // ownBacklog is a backlog that this data directory has written.
 type ownBacklog struct {
@@ -23,6 +27,9 @@ type ownBacklog struct {
 	hasStrays bool
 	// skipsLease is true if a stop has found the bucket too slow to wait for the lease.
 	skipsLease bool
+	// checkedAt is when the copier took it up, or last tried to list it. writtenAt is the last time at which an upload
+	// to it may have been made.
+	checkedAt, writtenAt time.Time
 }
 
 // continueMarked continues the backlogs that earlier runs have left for the sink, and returns the other markers.
@@ -50,7 +57,8 @@ func (c *copier) continueMarked(markers []marker) (others []marker) {
 }
 
 func (c *copier) addBacklog(m marker) *ownBacklog {
-	b := &ownBacklog{name: m.backlog, marker: m, lease: c.newLease(m.backlog, c.wake)}
+	now := time.Now()
+	b := &ownBacklog{name: m.backlog, marker: m, lease: c.newLease(m.backlog, c.wake), checkedAt: now, writtenAt: now}
 	c.backlogs = append(c.backlogs, b)
 	c.directory.own(b.name)
 	return b
@@ -81,6 +89,14 @@ func (c *copier) noteStrays(b *ownBacklog, why string) {
 	c.retire(b)
 	// What this run has seen of the loss may be forgotten by the next, which must therefore not continue the backlog.
 	_ = b.marker.remove(c.engine.FS())
+}
+
+// keepsMoved reports whether an object stays for now, although its records have moved to another backlog. An upload
+// that has failed may yet put one of the later objects back among the strays. Without the earlier ones beside it, an
+// adopter would deliver its records too early. So the folder stays whole until such an upload would have arrived.
+func (c *copier) keepsMoved(o *ownObject) bool {
+	mayGetLateWrite := o.backlog.hasStrays && time.Since(o.backlog.writtenAt) < lateWriteTime
+	return mayGetLateWrite && c.goal != tidyUp && c.views[o.name.shard].Waiting.Overlaps(o.name.positions())
 }
 
 // retire gives a backlog no further objects.
@@ -131,9 +147,25 @@ func (c *copier) hasObject(b *ownBacklog, matches func(*ownObject) bool) bool {
 	return slices.ContainsFunc(c.objects, func(o *ownObject) bool { return o.backlog == b && matches(o) })
 }
 
+// recheck lists the backlogs that last long, as one with a dead letter does. An upload may take effect late, and on a
+// server that ignores conditions, the lease does not show that another weir has written to the folder. A backlog with
+// many objects is checked once it has shrunk, or at the stop.
+func (c *copier) recheck(ctx context.Context) error {
+	if c.goal != keepUp || len(c.objects) > maxRecheckedObjects {
+		return nil
+	}
+	for _, b := range c.backlogs {
+		if !b.hasStrays && time.Since(b.checkedAt) >= idlePause {
+			return c.reconcile(ctx, b)
+		}
+	}
+	return nil
+}
+
 // reconcile compares the folder of a backlog with the objects that the copier knows. An earlier run, an adopter, or a
 // weir on a copy of this data directory may have changed it, and a lifecycle rule may have deleted objects.
 func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
+	b.checkedAt = time.Now()
 	entries, isCut, err := c.client.list(ctx, b.name.folder())
 	if err != nil {
 		return err
