@@ -240,7 +240,6 @@ type Copied struct {
 	Run   uint64 // of the log, which wrote the segment
 	wab.Range
 	Records int
-	Sources []record.Source // those that they may be from
 }
 
 // AccountsFor reports whether the views say what became of some copied records.
@@ -269,13 +268,14 @@ func (w *Waiting) AccountsFor(c Copied) bool {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	isForgotten := func(source record.Source) bool { return !s.tally.Covers(source, gone[0].From) }
 	unproven := tally.Union(s.damagedLocked(), s.tally.Doubtful())
 	keyHidesLetters := a.shards[0].tally.Store.Locked > 0
 	if keyHidesLetters {
 		unproven = tally.Union(unproven, s.finishedLocked())
 	}
-	return !slices.ContainsFunc(c.Sources, isForgotten) && !slices.ContainsFunc(gone, unproven.Overlaps)
+	// The source does not matter: a copy lacks what came before the sink gained a source, and the sink has counted
+	// what it gave up when it lost one.
+	return s.tally.CoversAnySource(gone[0].From) && !slices.ContainsFunc(gone, unproven.Overlaps)
 }
 
 // HasHidden reports whether further records wait that cannot be read at present, as for want of a key.

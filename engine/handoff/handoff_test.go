@@ -304,6 +304,30 @@ func TestARestartContinuesItsBacklog(t *testing.T) {
 	}
 }
 
+// An object then reaches from a letter, which is older than the new source, across delivered records into the log.
+func TestARestartAccountsForTheCopiesOfASinkThatHasGainedASource(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		w.endpoints[0].rejects = true
+		p := w.startWith(podOptions{lacksOutbox: true})
+		p.pushRejected()
+		p.push(8)
+		time.Sleep(time.Minute)
+		w.setOutage(true)
+		p.push(8)
+		p.stop()
+		w.takeObjects()
+		w.restart(p.volume).stop()
+
+		p = w.restart(p.volume)
+		time.Sleep(copyTime)
+		w.locked(func() { w.endpoints[0].rejects = false })
+		w.setOutage(false)
+		p.requeueDead()
+		w.settle(2 * time.Minute)
+		w.wantDuplicates(0)
+	})
+}
+
 // In each case, the cursor passes positions whose records only the bucket has.
 func TestADirectoryThatLacksItsRecordsLeavesTheirObjects(t *testing.T) {
 	for name, lose := range map[string]func(*world, *pod){

@@ -44,8 +44,6 @@ func parseMarker(fileName string) (marker, bool) {
 	return m, isNumber && isBacklog && m.fileName() == fileName
 }
 
-func (m marker) lacks(source record.Source) bool { return m.sources.Bit(int(source)) == 0 }
-
 // hasOnly reports whether the marker's sources are among the given ones.
 func (m marker) hasOnly(sources *big.Int) bool {
 	return new(big.Int).AndNot(m.sources, sources).Sign() == 0

@@ -193,11 +193,8 @@ func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 		c.retire(b) // Other weirs look only rarely into a folder that they have found empty.
 	}
 	hasStrays := isCut
-	sources := slices.DeleteFunc(slices.Clone(c.sink.Sources), b.marker.lacks)
 	for _, name := range slices.SortedFunc(maps.Keys(unknown), compareObjects) {
-		copied := account.Copied{
-			Shard: name.shard, Run: name.run, Range: name.positions(), Records: name.records, Sources: sources,
-		}
+		copied := account.Copied{Shard: name.shard, Run: name.run, Range: name.positions(), Records: name.records}
 		if !c.waiting.AccountsFor(copied) {
 			hasStrays = true
 			continue

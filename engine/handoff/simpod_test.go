@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -59,6 +60,7 @@ type pod struct {
 	records *opening.Table
 	handoff *Handoff
 	outbox  *tracking.Source
+	sources []record.Source // of each sink, without its adopted records
 
 	stopEngine func()
 	log        logBuffer
@@ -80,6 +82,8 @@ type podOptions struct {
 	queueBytes, walBytes int64
 	// isRefused makes the endpoints answer 401 to this pod.
 	isRefused bool
+	// lacksOutbox makes the sinks take only the producer's records.
+	lacksOutbox bool
 }
 
 type logBuffer struct {
@@ -117,6 +121,10 @@ func (w *world) startWith(o podOptions) *pod {
 	for _, e := range w.endpoints {
 		routes = append(routes, opening.Route{Source: "handoff:" + e.name, Form: opening.Forwarded})
 	}
+	p.sources = []record.Source{ofProducer, ofOutbox}
+	if o.lacksOutbox {
+		p.sources = []record.Source{ofProducer}
+	}
 	var table *opening.Table
 	p.engine, err = engine.Open(p.volume.disk, engine.Options{
 		WAL: wab.Options{
@@ -139,7 +147,7 @@ func (w *world) startWith(o podOptions) *pod {
 		options.Sinks = append(options.Sinks, Sink{
 			ID:       SinkID{Name: e.name, Type: cmp.Or(o.sinkType, "http"), Digest: DigestOf(o.destination)},
 			Delivery: p.engine.Deliveries[i],
-			Sources:  []record.Source{ofProducer, ofOutbox}, Adopted: ofFirstAdoption + record.Source(i),
+			Sources:  p.sources, Adopted: ofFirstAdoption + record.Source(i),
 		})
 	}
 	p.outbox = p.engine.Track(tracking.Options{Source: ofOutbox})
@@ -177,7 +185,7 @@ func (p *pod) describeSinks(table *opening.Table) (all []engine.Sink) {
 		}
 		all = append(all, engine.Sink{
 			Name: e.name, Cursor: e.name, Open: open,
-			Selects: record.SetOf(ofProducer, ofOutbox, ofFirstAdoption+record.Source(i)),
+			Selects: record.SetOf(append(slices.Clone(p.sources), ofFirstAdoption+record.Source(i))...),
 		})
 	}
 	return all

@@ -25,6 +25,12 @@ func (t *Tally) Covers(source record.Source, pos segfile.Position) bool {
 	return !pos.Before(t.From) || slices.ContainsFunc(t.Coverages, covers)
 }
 
+// CoversAnySource reports whether the tally has been kept without a break since the sink was at a position.
+func (t *Tally) CoversAnySource(pos segfile.Position) bool {
+	covers := func(past Coverage) bool { return !pos.Before(past.From) }
+	return !pos.Before(t.From) || slices.ContainsFunc(t.Coverages, covers)
+}
+
 // Reroute notes that the sink takes the sources of next instead of those of former. Its new sources begin at from.
 func (t *Tally) Reroute(former, next record.SourceSet, from segfile.Position) {
 	stays := BitsOf(next)

@@ -62,7 +62,7 @@ func TestAChangeOfSourcesDoesNotEndADoubt(t *testing.T) {
 	tally.Reroute(record.SetOf(1), record.SetOf(1, 2), at(3))
 	tally.Restart(at(9))
 	tally.Reroute(record.SetOf(1, 2), record.SetOf(1, 2, 3), at(5))
-	if tally.Covers(1, at(1)) || tally.Covers(1, at(8)) || !tally.Covers(1, at(9)) {
+	if tally.Covers(1, at(1)) || tally.Covers(1, at(8)) || !tally.Covers(1, at(9)) || tally.CoversAnySource(at(8)) {
 		t.Errorf("got %+v", tally)
 	}
 }
