@@ -18,7 +18,8 @@ func TestAStopCancelsNoUploadThatWouldFinish(t *testing.T) {
 				if c.beforeStop > 0 { // It has its lease already.
 					p.push(2)
 				}
-				time.Sleep(3*copyTime + simInterval/2) // between two looks of the copier, so that the records share an object
+				// The push lies between two looks of the copier, so that the records share an object.
+				time.Sleep(3*copyTime + simInterval/looksPerInterval/2)
 				w.locked(func() { w.bucket.uploadTime = c.uploadTime })
 				p.push(100)
 				time.Sleep(c.beforeStop)
