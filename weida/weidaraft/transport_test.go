@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-agent/weir/internal/test/testtier"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/transport"
 )
 
 func TestGroupsShareOneConnection(t *testing.T) {
@@ -266,7 +267,10 @@ func TestASnapshotArrivesWholeOrFails(t *testing.T) {
 			must(t, <-results)
 		}
 		wantError(t, a.install(g, b, 10, io.LimitReader(&endless{pause: time.Second}, 4)), "after 4 of 10 bytes")
-		wantError(t, <-results, "CANCELED")
+		// The handler abandons a canceled stream, and may do so before the reader has seen the cancellation.
+		if err := <-results; !errors.Is(err, transport.ErrAbandoned) {
+			wantError(t, err, "CANCELED")
+		}
 		wantError(t, a.install(g, b, 10, &endless{pause: time.Minute}), "no progress")
 		wantError(t, <-results, "")
 	})
