@@ -144,12 +144,9 @@ func (c *client) delete(ctx context.Context, name string) error {
 func (c *client) list(ctx context.Context, folder string) (all []Entry, isCut bool, err error) {
 	var page Page
 	for range maxListedPages {
-		err := c.call(ctx, &c.lists, requestTimeout, func(ctx context.Context) (err error) {
-			page, err = c.bucket.List(ctx, folder, page.Next)
-			return err
-		})
+		page, err = c.listPage(ctx, folder, page.Next)
 		if err != nil {
-			return nil, false, describe(enumerating, err)
+			return nil, false, err
 		}
 		all = append(all, page.Entries...)
 		if page.Next == "" && len(all) <= maxListedEntries {
@@ -160,6 +157,18 @@ func (c *client) list(ctx context.Context, folder string) (all []Entry, isCut bo
 		}
 	}
 	return all[:min(len(all), maxListedEntries)], true, nil
+}
+
+// listPage returns an empty page if it fails.
+func (c *client) listPage(ctx context.Context, folder, token string) (page Page, err error) {
+	err = c.call(ctx, &c.lists, requestTimeout, func(ctx context.Context) (err error) {
+		page, err = c.bucket.List(ctx, folder, token)
+		return err
+	})
+	if err != nil {
+		return Page{}, describe(enumerating, err)
+	}
+	return page, nil
 }
 
 // operation names a kind of request, and the right that it needs.

@@ -48,6 +48,7 @@ func TestADeadLetterDoesNotHideALateObjectOfItsBacklog(t *testing.T) {
 				w.orphan(10)
 				late := w.takeObjects()
 				w.endpoints[0].rejects = true
+				w.bucket.pageEntries = 1 // The late objects come after the letter's.
 				p := w.start()
 				p.pushRejected()
 				time.Sleep(time.Minute)

@@ -13,9 +13,6 @@ import (
 
 // This file has the life of a copier's backlogs: how one begins, is continued after a restart, is retired and ends.
 
-// maxRecheckedObjects fit into one page of a listing, so that copier.recheck hardly delays a copy.
-const maxRecheckedObjects = 1000
-
 // ownBacklog is a backlog that this data directory has written.
 type ownBacklog struct {
 	name   backlogName
@@ -30,6 +27,8 @@ type ownBacklog struct {
 	// checkedAt is when the copier took it up, or last tried to list it. writtenAt is the last time at which an upload
 	// to it may have been made.
 	checkedAt, writtenAt time.Time
+	// nextPage is the token with which recheck goes on, or empty.
+	nextPage string
 }
 
 // continueMarked continues the backlogs that earlier runs have left for the sink, and returns the other markers.
@@ -147,19 +146,38 @@ func (c *copier) hasObject(b *ownBacklog, matches func(*ownObject) bool) bool {
 	return slices.ContainsFunc(c.objects, func(o *ownObject) bool { return o.backlog == b && matches(o) })
 }
 
-// recheck lists the backlogs that last long, as one with a dead letter does. An upload may take effect late, and on a
-// server that ignores conditions, the lease does not show that another weir has written to the folder. A backlog with
-// many objects is checked once it has shrunk, or at the stop.
+// recheck looks for unknown objects in the backlogs that last long, as one with a dead letter does. An upload may take
+// effect late, and on a server that ignores conditions, the lease does not show that another weir has written to the
+// folder. Each call lists at most one page, so that a large backlog delays no copy.
 func (c *copier) recheck(ctx context.Context) error {
-	if c.goal != keepUp || len(c.objects) > maxRecheckedObjects {
+	i := slices.IndexFunc(c.backlogs, func(b *ownBacklog) bool {
+		return !b.hasStrays && (b.nextPage != "" || time.Since(b.checkedAt) >= idlePause)
+	})
+	if i < 0 || c.goal != keepUp {
 		return nil
 	}
-	for _, b := range c.backlogs {
-		if !b.hasStrays && time.Since(b.checkedAt) >= idlePause {
-			return c.reconcile(ctx, b)
+	b := c.backlogs[i]
+	page, err := c.client.listPage(ctx, b.name.folder(), b.nextPage)
+	b.checkedAt = time.Now()
+	b.nextPage = page.Next
+	unknown := objectNamesIn(page.Entries)
+	for _, o := range c.objects {
+		if o.backlog == b {
+			delete(unknown, o.name)
 		}
 	}
-	return nil
+	b.needsListing = b.needsListing || len(unknown) > 0
+	return err
+}
+
+func objectNamesIn(entries []Entry) map[objectName]bool {
+	names := map[objectName]bool{}
+	for _, e := range entries {
+		if name, ok := parseObjectName(e.Name); ok {
+			names[name] = true
+		}
+	}
+	return names
 }
 
 // reconcile compares the folder of a backlog with the objects that the copier knows. An earlier run, an adopter, or a
@@ -170,12 +188,7 @@ func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 	if err != nil {
 		return err
 	}
-	unknown := map[objectName]bool{}
-	for _, e := range entries {
-		if name, ok := parseObjectName(e.Name); ok {
-			unknown[name] = true
-		}
-	}
+	unknown := objectNamesIn(entries)
 	for _, o := range c.objects {
 		if o.backlog != b {
 			continue
