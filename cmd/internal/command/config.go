@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"text/tabwriter"
 
 	"github.com/spf13/cobra"
@@ -92,15 +93,28 @@ func (c Config) Report(w io.Writer, file string, warnings []string) {
 // Sampler is a configuration that can print an example of its effect.
 type Sampler interface{ PrintSample(w io.Writer) error }
 
+// flagsOfPrograms has the result of keyFlags for each Config.Program.
+var flagsOfPrograms sync.Map
+
+// keyFlags declares the keys only once, because each run of a program builds dozens of commands that have these flags.
+func (c Config) keyFlags() []setting.Flag {
+	if flags, ok := flagsOfPrograms.Load(c.Program); ok {
+		return flags.([]setting.Flag)
+	}
+	var set setting.Set
+	c.New().Declare(&set)
+	flags := set.Flags()
+	flagsOfPrograms.Store(c.Program, flags)
+	return flags
+}
+
 // Source adds --config and the keys' flags to cmd, except for flags that cmd already defines. Call
 // the returned function after parsing to get their values.
 func (c Config) Source(cmd *cobra.Command) func() setting.Source {
 	flags := cmd.Flags()
 	file := flags.String("config", "", "TOML file ("+c.FileHelp+")")
-	var set setting.Set
-	c.New().Declare(&set)
 	own := map[string]*pflag.Flag{} // keyed by the name in Source.Flags
-	for _, f := range set.Flags() {
+	for _, f := range c.keyFlags() {
 		switch {
 		case flags.Lookup(f.Name) != nil:
 			continue
