@@ -8,9 +8,12 @@ BIN := bin
 export PATH := $(CURDIR)/$(BIN):$(PATH):/usr/sbin
 
 # The targets that build, test and lint use the same flags, so that they compile each package once. Leaving out debug
-# information saves time, and does not slow the program. A -gcflags in your own GOFLAGS wins.
+# information saves time. So does leaving out inlining where it gains nothing: the AWS SDK builds one request for each
+# object, and the end-to-end tests wait for other processes. A -gcflags in your own GOFLAGS wins.
+NOT_INLINED := github.com/aws/... github.com/weir-agent/weir/cmd/.../e2e/...
+FAST_GCFLAGS := -gcflags=all=-dwarf=false $(foreach packages,$(NOT_INLINED),'-gcflags=$(packages)=-dwarf=false -l')
 OWN_GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null)
-FAST_GOFLAGS := $(strip $(OWN_GOFLAGS) $(if $(findstring -gcflags,$(OWN_GOFLAGS)),,-gcflags=all=-dwarf=false))
+FAST_GOFLAGS := $(strip $(OWN_GOFLAGS) $(if $(findstring -gcflags,$(OWN_GOFLAGS)),,$(FAST_GCFLAGS)))
 run build test lint clients docs snapshots: export GOFLAGS := $(FAST_GOFLAGS)
 test-%: export GOFLAGS := $(FAST_GOFLAGS)
 lint-%: export GOFLAGS := $(FAST_GOFLAGS)

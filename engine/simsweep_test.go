@@ -171,6 +171,7 @@ func powerCuts() []failure {
 }
 
 func TestTheEngineSurvivesAPowerCutAtEveryOperation(t *testing.T) {
+	testtier.Extended(t)
 	all := powerCuts()
 	sweep(t, testtier.Size(all[:2], all))
 }
