@@ -2,10 +2,12 @@ package engine_test
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/weir-agent/weir/internal/test/vfstest"
+	"github.com/weir-agent/weir/wab/record"
 )
 
 // Without its key, weir cannot count the records of a segment that a crash has left unsealed.
@@ -51,4 +53,31 @@ func TestADiscardAdmitsThatItHasGivenUpRecordsThatItCannotCount(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A sink that takes only some sources reads its backlog once to count it.
+func TestTheBacklogIsCountedAgainOnceASegmentCanBeRead(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		first, removed := w.orderedEndpoint(), w.orderedEndpoint()
+		first.name = "first"
+		removed.outage = unreachable
+		removed.sources = record.SetOf(0)
+		w.configure(first, removed)
+		for range 2 { // Each run has its own segment.
+			w.must(w.start())
+			w.must(w.push(w.newEvents(0, 0, 1, 2, 3, 4)))
+			time.Sleep(time.Second)
+			w.must(w.stop())
+		}
+		w.configure(first)
+		w.inject(vfstest.Fault{Kinds: vfstest.OpenRead, Name: "shard_00/seg_00000001-*", Sticky: true, Err: syscall.EIO})
+		w.must(w.start())
+		time.Sleep(10 * time.Second)
+		w.repairDisk(vfstest.KeepAll)
+		time.Sleep(10 * time.Second)
+		if left, want := w.engine.Removed[0].Remainder(nil), len(w.missingAt(removed)); left.Waiting != int64(want) {
+			w.t.Errorf("%d records wait for the removed sink, want %d", left.Waiting, want)
+		}
+		w.settle()
+	})
 }

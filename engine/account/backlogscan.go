@@ -20,11 +20,27 @@ type backlogScan struct {
 	finished uint64 // records since the start
 	// base is the number of waiting records, less those written since the start, plus finished.
 	base int64
+	// unread is the number of segments that the log had not been able to read. base lacks their records.
+	unread int
 }
 
 func (c *backlogScan) outdate() {
 	c.valid = false
 	c.version++
+}
+
+// isCountedLocked reports whether the last scan still holds.
+func (s *Shard) isCountedLocked() bool {
+	return s.scanned.valid && (s.scanned.unread == 0 || s.scanned.unread == s.unreadSegments())
+}
+
+func (s *Shard) unreadSegments() (n int) {
+	for _, segment := range s.log.SegmentStates(math.MaxInt) {
+		if segment.Unread {
+			n++
+		}
+	}
+	return n
 }
 
 // backlogLocked returns the records of all sources that the sink has not finished, and how many of its own have
@@ -46,7 +62,7 @@ func (s *Shard) waitingLocked() (n int64, exact bool) {
 	if all == 0 || s.takesAll() {
 		return all, true
 	}
-	if !s.scanned.valid {
+	if !s.isCountedLocked() {
 		return all, false
 	}
 	own := s.scanned.base + int64(written) - int64(s.scanned.finished)
@@ -66,10 +82,11 @@ func (s *Shard) scanBacklog(ctx context.Context) error {
 	mu := &s.account.mu
 	mu.Lock()
 	before := s.scanned
-	if before.valid || s.takesAll() {
+	if s.isCountedLocked() || s.takesAll() {
 		mu.Unlock()
 		return nil
 	}
+	unread := s.unreadSegments() // It comes first, so that a segment which is read in between outdates the scan.
 	backlog, written := s.backlogLocked()
 	mu.Unlock()
 
@@ -80,6 +97,7 @@ func (s *Shard) scanBacklog(ctx context.Context) error {
 	defer mu.Unlock()
 	if err == nil && s.scanned.version == before.version {
 		s.scanned.base = int64(backlog.Count()-others) - int64(written) + int64(before.finished)
+		s.scanned.unread = unread
 		s.scanned.valid = true
 	}
 	return err
