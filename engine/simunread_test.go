@@ -55,9 +55,10 @@ func TestADiscardAdmitsThatItHasGivenUpRecordsThatItCannotCount(t *testing.T) {
 	}
 }
 
-// A sink that takes only some sources reads its backlog once to count it.
+// A sink that takes only some sources reads its backlog once to count it. After the repair, that read races with the
+// log's own, and comes first in about a third of the runs.
 func TestTheBacklogIsCountedAgainOnceASegmentCanBeRead(t *testing.T) {
-	simulate(t, 1, func(w *world) {
+	play := func(w *world) {
 		first, removed := w.orderedEndpoint(), w.orderedEndpoint()
 		first.name = "first"
 		removed.outage = unreachable
@@ -79,5 +80,8 @@ func TestTheBacklogIsCountedAgainOnceASegmentCanBeRead(t *testing.T) {
 			w.t.Errorf("%d records wait for the removed sink, want %d", left.Waiting, want)
 		}
 		w.settle()
-	})
+	}
+	for seed := range uint64(20) {
+		simulate(t, seed, play)
+	}
 }
