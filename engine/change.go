@@ -92,7 +92,7 @@ func renameError(s *sinkplan.Sink, err error) error {
 	return fmt.Errorf("rename sink %s to %s: %w; check the disk, and start again", s.Was, s.Name, err)
 }
 
-// storeRoster only logs a failure, because weir must start on a full disk. compactQueues tries again.
+// storeRoster only logs a failure, because weir must start on a full disk. retryRoster tries again.
 func (e *Engine) storeRoster(roster sinkplan.Roster) {
 	err := roster.Store(e.data)
 	e.rosterIsUnstored.Store(err != nil)
@@ -106,6 +106,13 @@ func (e *Engine) changeRoster(change func(sinkplan.Roster) sinkplan.Roster) {
 	defer e.changingRoster.Unlock()
 	e.latestRoster = change(e.latestRoster)
 	e.storeRoster(e.latestRoster)
+}
+
+// retryRoster stores the roster if the last attempt has failed.
+func (e *Engine) retryRoster() {
+	if e.rosterIsUnstored.Load() {
+		e.changeRoster(slices.Clone)
+	}
 }
 
 // SetTraits stores new Sink.Traits for each sink, by its name, as after a reload. Sinks that have swapped their names

@@ -286,6 +286,7 @@ func (e *Engine) Done() <-chan struct{} { return e.done }
 
 // Close stores the cursors, and closes the WAL, the DLQs and the sinks. It may be called only once.
 func (e *Engine) Close() (err error) {
+	e.retryRoster()
 	for _, d := range e.Deliveries { // an account is stored with its cursors, so these are closed later
 		err = errors.Join(err, d.Letters.Close())
 		d.account.Close()

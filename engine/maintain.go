@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -49,9 +48,7 @@ func (e *Engine) maintain(ctx context.Context, own turn.Turn) {
 func (e *Engine) compactQueues(ctx context.Context, own turn.Turn) {
 	reported := map[string]int64{}
 	for own.Sleep(ctx, beat.Delay(0)) {
-		if e.rosterIsUnstored.Load() {
-			e.changeRoster(slices.Clone)
-		}
+		e.retryRoster()
 		for _, q := range e.Queues() {
 			if err := q.Letters.Compact(ctx); err != nil && ctx.Err() == nil {
 				e.opts.Log.Warn("cannot free or reserve space in the dead-letter queue; retrying", "sink", q.Name,

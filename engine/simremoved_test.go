@@ -195,6 +195,21 @@ func TestARemovedSinkThatWasAllowedToSkipGivesUpAtOnce(t *testing.T) {
 	})
 }
 
+func TestAStopStoresTheTraitsThatAReloadCouldNot(t *testing.T) {
+	simulate(t, 1, func(w *world) {
+		healthy, down := withBacklog(w)
+		down.target += " at another address"
+		w.inject(vfstest.Fault{Name: "sinks_*", Sticky: true, Err: syscall.ENOSPC})
+		w.engine.SetTraits(map[string]sinkplan.Traits{down.name: down.traits()})
+		w.faults.Clear()
+		down.name = "renamed"
+		restartWith(w, healthy, down)
+		if b := w.balanceOf(w.engine.Deliveries[1]); b.Waiting != 8 || len(w.engine.Removed) > 0 {
+			w.t.Errorf("%d sinks count as removed, and the renamed one has %+v", len(w.engine.Removed), b)
+		}
+	})
+}
+
 // The sink is behind in the WAL, but only by records of the other source.
 func TestARemovedSinkForWhichNothingWaitsIsForgotten(t *testing.T) {
 	simulate(t, 1, func(w *world) {
