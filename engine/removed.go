@@ -177,8 +177,13 @@ func (e *Engine) giveUp(r *RemovedSink, selects func(*deadletter.Letter) bool) (
 		return nil
 	}
 	if a := r.account.Load(); a != nil {
-		if err := count(a.CountInLog()); err != nil {
+		n, mayBeMore := a.CountInLog()
+		if err := count(n); err != nil {
 			return 0, err
+		}
+		if mayBeMore {
+			e.opts.Unlimited.Error("a segment cannot be read, so a removed sink may lose more records than it can count",
+				"sink", r.Name, "counted", n)
 		}
 		e.endLocked(r)
 	}

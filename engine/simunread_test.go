@@ -2,6 +2,8 @@ package engine_test
 
 import (
 	"fmt"
+	"log/slog"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -83,5 +85,29 @@ func TestTheBacklogIsCountedAgainOnceASegmentCanBeRead(t *testing.T) {
 	}
 	for seed := range uint64(20) {
 		simulate(t, seed, play)
+	}
+}
+
+func TestADiscardOfARemovedSinkAdmitsThatItsCountIsTooLow(t *testing.T) {
+	for _, isUnread := range []bool{false, true} {
+		simulate(t, 1, func(w *world) {
+			var output strings.Builder
+			w.log = slog.New(slog.NewTextHandler(&output, nil))
+			healthy, _ := withBacklog(w)
+			w.must(w.stop())
+			w.configure(healthy)
+			if isUnread {
+				w.inject(vfstest.Fault{Kinds: vfstest.OpenRead, Name: "shard_00/seg_*", Sticky: true, Err: syscall.EIO})
+			}
+			w.must(w.start())
+			n, err := w.engine.DiscardRemoved(w.engine.Removed[0])
+			w.must(err)
+			w.faults.Clear()
+			w.must(w.stop())
+			admits := strings.Contains(output.String(), "more records than it can count")
+			if admits != isUnread || admits != (n < 8) {
+				w.t.Errorf("it has counted %d of 8 records, with this log output:\n%s", n, &output)
+			}
+		})
 	}
 }

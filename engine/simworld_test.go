@@ -48,6 +48,7 @@ type world struct {
 	more  *rand.Rand
 	ids   io.Reader // for the ids and nonces of files
 	story []string
+	log   *slog.Logger // nil unless a test reads the log output
 
 	scheduler *turntest.Scheduler // nil if Go chooses the order
 	turn      turn.Turn           // of the test's goroutine
@@ -220,7 +221,9 @@ func (w *world) start() (err error) {
 		w.must(err)
 	}
 	log := slog.New(slog.DiscardHandler)
-	if *showsLog {
+	if w.log != nil {
+		log = w.log
+	} else if *showsLog {
 		log = slog.New(slog.NewTextHandler(w.t.Output(), nil))
 	}
 	e, err := engine.Open(w.faults, engine.Options{

@@ -45,21 +45,22 @@ func (s *Shard) hasWaiting() bool {
 }
 
 // CountInLog reads the backlog, and counts the records that wait for the sink outside its DLQ. A record that cannot be
-// read counts whatever its source, and a segment with an unknown number of them counts as one.
-func (a *Account) CountInLog() (n uint64) {
+// read counts whatever its source. A segment with an unknown number of them counts as one, and sets mayBeMore.
+func (a *Account) CountInLog() (n uint64, mayBeMore bool) {
 	_ = a.ScanBacklog(context.Background()) // the count then includes the records of other sinks
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range a.shards {
 		b := s.countLocked()
-		skipped, _ := s.tally.Ranges(tally.Unreadable).CountAtLeast()
+		skipped, isExact := s.tally.Ranges(tally.Unreadable).CountAtLeast()
 		own := uint64(max(b.own-b.overlaps, 0)) + skipped
 		if s.hasHiddenRecordsLocked() {
 			own = max(own, 1)
+			mayBeMore = mayBeMore || !isExact || s.unreadSegments() > 0
 		}
 		n += own
 	}
-	return n
+	return n, mayBeMore
 }
 
 // PassLosses makes another sink report the losses that no operator has acknowledged.
