@@ -311,9 +311,13 @@ func (n *Node) Set(ctx context.Context, path string, change func(*Spec) error) e
 	})
 }
 
-// Delete deletes a queue and its messages.
+// Delete deletes a queue and its messages. It fails with ErrExists if a new queue takes the path meanwhile.
 func (n *Node) Delete(ctx context.Context, path string) error {
-	return n.update(ctx, path, func(q *Queue) error {
+	var stream string // of the queue that the first attempt has found, and may have deleted
+	err := n.update(ctx, path, func(q *Queue) error {
+		if stream = cmp.Or(stream, q.Stream); stream != q.Stream {
+			return fmt.Errorf("queue %s was deleted, but %w again: repeat this to delete the new one too", path, ErrExists)
+		}
 		for _, other := range n.Queues() {
 			if other.Spec.DeadLetter == path && !other.Deleting {
 				return fmt.Errorf("queue %s: %w: it receives the dead letters of %s", path, ErrSpec, other.Spec.Path)
@@ -327,6 +331,10 @@ func (n *Node) Delete(ctx context.Context, path string) error {
 		q.Deleting = true
 		return nil
 	})
+	if stream != "" && errors.Is(err, ErrNotFound) {
+		return nil
+	}
+	return err
 }
 
 func (n *Node) update(ctx context.Context, path string, change func(*Queue) error) error {

@@ -7,10 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/weir-agent/weir/internal/test/launchtest"
 	"github.com/weir-agent/weir/weida"
 )
 
@@ -78,6 +82,56 @@ func TestClusterCommitsEachOfManyConcurrentChanges(t *testing.T) {
 	}
 }
 
+// lostReply lets the next change of a queue take effect, calls meanwhile, and then loses the reply.
+type lostReply struct {
+	jetstream.JetStream
+	meanwhile chan func()
+}
+
+func (l lostReply) Publish(
+	ctx context.Context, subject string, data []byte, opts ...jetstream.PublishOpt,
+) (*jetstream.PubAck, error) {
+	ack, err := l.JetStream.Publish(ctx, subject, data, opts...)
+	if err != nil || !strings.HasPrefix(subject, bucketSubject+queuePrefix) || len(l.meanwhile) == 0 {
+		return ack, err
+	}
+	(<-l.meanwhile)()
+	return nil, context.DeadlineExceeded
+}
+
+func TestClusterDeletesAQueueOnceIfTheReplyIsLost(t *testing.T) {
+	t.Parallel()
+	meanwhile := make(chan func(), 1)
+	nodes, _ := startQueue(t, 3, func(n *Node) { n.engine.JS = lostReply{n.engine.JS, meanwhile} })
+	n := nodes[0]
+	for path, want := range map[string]error{"/gone": nil, "/replaced": ErrExists} {
+		create := func(on *Node) {
+			if err := on.Create(t.Context(), Spec{Path: path}); err != nil {
+				t.Fatal(err)
+			}
+			launchtest.Until(t, path+" everywhere", func() bool {
+				return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.queue(path) == nil })
+			})
+		}
+		create(n)
+		meanwhile <- func() {
+			launchtest.Until(t, path+" to be gone", func() bool {
+				return !slices.ContainsFunc(nodes, func(n *Node) bool { return n.queue(path) != nil })
+			})
+			if want != nil {
+				create(nodes[1])
+			}
+		}
+		// On a busy machine, the time for another attempt may be over.
+		if err := n.Delete(t.Context(), path); !errors.Is(err, want) && !errors.Is(err, errUnavailable) {
+			t.Errorf("deleting %s returns %v, want %v", path, err, want)
+		}
+	}
+	if q := n.queue("/replaced"); q == nil || q.Deleting {
+		t.Errorf("the new queue is deleted too: %+v", q)
+	}
+}
+
 // ownsNothing waits until n owns no queues.
 func ownsNothing(t testing.TB, n *Node) {
 	t.Helper()
@@ -106,8 +160,8 @@ func TestClusterFailedDiskStopsDelivery(t *testing.T) {
 }
 
 // startQueue starts count nodes that all replicate the queue /q, and a producer connected to the
-// first.
-func startQueue(b testing.TB, count int) ([]*Node, *weida.Requester) {
+// first. prepare gets each node before it runs.
+func startQueue(b testing.TB, count int, prepare ...func(*Node)) ([]*Node, *weida.Requester) {
 	b.Helper()
 	rt, err := weida.NewRuntime(weida.Options{Offered: Guarantees()})
 	if err != nil {
@@ -125,6 +179,9 @@ func startQueue(b testing.TB, count int) ([]*Node, *weida.Requester) {
 			b.Fatal(err)
 		}
 		nodes = append(nodes, n)
+		for _, change := range prepare {
+			change(n)
+		}
 		go func() {
 			ended <- n.Run(ctx, Door{Open: func() ([]string, error) {
 				_, err := front.BindInproc(fmt.Sprint("n", i))
