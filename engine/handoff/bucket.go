@@ -142,21 +142,40 @@ func (c *client) delete(ctx context.Context, name string) error {
 
 // list returns the entries of a folder, in no order. isCut says that it has more than the limits allow.
 func (c *client) list(ctx context.Context, folder string) (all []Entry, isCut bool, err error) {
+	return c.listExpecting(ctx, folder, func(Entry) bool { return false })
+}
+
+// listExpecting is like list, but the limits count neither an expected entry nor its page. It calls isExpected once for
+// each entry.
+func (c *client) listExpecting(ctx context.Context, folder string, isExpected func(Entry) bool,
+) (all []Entry, isCut bool, err error) {
 	var page Page
-	for range maxListedPages {
+	countedEntries, countedPages := 0, 0
+	for countedEntries < maxListedEntries && countedPages < maxListedPages {
 		page, err = c.listPage(ctx, folder, page.Next)
 		if err != nil {
 			return nil, false, err
 		}
-		all = append(all, page.Entries...)
-		if page.Next == "" && len(all) <= maxListedEntries {
+		hasExpected := false
+		for _, e := range page.Entries {
+			switch {
+			case isExpected(e):
+				hasExpected = true
+			case countedEntries == maxListedEntries:
+				return all, true, nil
+			default:
+				countedEntries++
+			}
+			all = append(all, e)
+		}
+		if page.Next == "" {
 			return all, false, nil
 		}
-		if len(all) >= maxListedEntries {
-			break
+		if !hasExpected {
+			countedPages++
 		}
 	}
-	return all[:min(len(all), maxListedEntries)], true, nil
+	return all, true, nil
 }
 
 // listPage returns an empty page if it fails.

@@ -180,11 +180,31 @@ func objectNamesIn(entries []Entry) map[objectName]bool {
 	return names
 }
 
+// accountsFor reports whether the data directory knows what became of an object's records.
+func (c *copier) accountsFor(name objectName) bool {
+	copied := account.Copied{Shard: name.shard, Run: name.run, Range: name.positions(), Records: name.records}
+	return c.waiting.AccountsFor(copied)
+}
+
+// listOwn lists the folder of a backlog. A long outage leaves any number of objects there, so only entries that the data
+// directory does not account for can cut the listing. A repeated name counts too, in case the server never ends it.
+func (c *copier) listOwn(ctx context.Context, b *ownBacklog) (entries []Entry, isCut bool, err error) {
+	seen := map[objectName]bool{}
+	return c.client.listExpecting(ctx, b.name.folder(), func(e Entry) bool {
+		name, ok := parseObjectName(e.Name)
+		if !ok || seen[name] {
+			return false
+		}
+		seen[name] = true
+		return c.accountsFor(name)
+	})
+}
+
 // reconcile compares the folder of a backlog with the objects that the copier knows. An earlier run, an adopter, or a
 // weir on a copy of this data directory may have changed it, and a lifecycle rule may have deleted objects.
 func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 	b.checkedAt = time.Now()
-	entries, isCut, err := c.client.list(ctx, b.name.folder())
+	entries, isCut, err := c.listOwn(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -207,8 +227,7 @@ func (c *copier) reconcile(ctx context.Context, b *ownBacklog) error {
 	}
 	hasStrays := isCut
 	for _, name := range slices.SortedFunc(maps.Keys(unknown), compareObjects) {
-		copied := account.Copied{Shard: name.shard, Run: name.run, Range: name.positions(), Records: name.records}
-		if !c.waiting.AccountsFor(copied) {
+		if !c.accountsFor(name) {
 			hasStrays = true
 			continue
 		}

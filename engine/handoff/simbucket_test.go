@@ -29,6 +29,8 @@ type simBucket struct {
 	latency           time.Duration
 	ignoresConditions bool
 	pageEntries       int
+	// ignoresTokens makes it answer with the first page of a backlog, for ever.
+	ignoresTokens bool
 	// keepsFolders makes it list each folder that has ever had an object, as some servers do.
 	keepsFolders bool
 	folders      map[string]bool
@@ -188,6 +190,9 @@ func (connection) OldVersion(context.Context) (string, error) { return "", nil }
 
 // page returns the entries after the token. They are in descending order, because a caller must not rely on any.
 func (b *simBucket) page(folder, token string) (page Page) {
+	if b.ignoresTokens && folder != "" {
+		token = ""
+	}
 	entries := map[string]Entry{}
 	for name, o := range b.objects {
 		rest, isInside := strings.CutPrefix(name, folder)
