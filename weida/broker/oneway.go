@@ -5,21 +5,20 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/internal/order"
 )
 
 const (
 	// fullQueueWarnAfter is how long a one-way message blocks on a full queue before a warning is
 	// logged.
 	fullQueueWarnAfter = 10 * time.Second
-	// slowBodyTimeout is how long a one-way message with an incomplete body blocks later messages.
-	slowBodyTimeout = time.Second
 	// memoryInterval is how often a blocked one-way message asks for memory.
 	memoryInterval = 20 * time.Millisecond
 )
 
 // handleOneWay admits a message that gets no reply. It is called sequentially for each link and
-// returns once the message is queued, which preserves order. If the body takes longer than
-// slowBodyTimeout, later messages overtake it.
+// returns once the message is queued, which preserves order. If the body stalls, later messages
+// overtake it; see order.AwaitBody.
 //
 // A full queue blocks the message, those after it, and eventually the producer, because the
 // producer might not notice a refusal.
@@ -42,22 +41,20 @@ func (s *queueServer) handleOneWay(in *weida.IncomingTransfer) {
 		s.drop(in, err)
 		return
 	}
-	queued := make(chan struct{})
+	bodyRead, queued := make(chan struct{}), make(chan struct{})
 	s.work.Go(func() {
 		defer close(queued)
 		reserved, err := s.read(s.serveCtx, in, m, reserved)
+		close(bodyRead)
 		if err != nil {
 			s.drop(in, err)
 			return
 		}
 		s.admit(&admission{reporter: in.Reporter(), bytes: uint64(len(m.Body))}, m, in, reserved)
 	})
-	timer := time.NewTimer(slowBodyTimeout)
-	defer timer.Stop()
-	select {
-	case <-queued:
+	if order.AwaitBody(bodyRead) {
+		<-queued
 		return
-	case <-timer.C:
 	}
 	select {
 	case <-queued:

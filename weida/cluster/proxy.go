@@ -7,12 +7,14 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/event"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/weida"
 	"github.com/weir-agent/weir/weida/broker"
+	"github.com/weir-agent/weir/weida/internal/order"
 	"github.com/weir-agent/weir/weida/wire"
 )
 
@@ -458,12 +460,10 @@ func (e *proxy) waitForOwner(ctx context.Context) (*route, error) {
 	return e.owner(ctx)
 }
 
-// slowBodyTimeout is how long a one-way message with an incomplete body blocks later messages.
-const slowBodyTimeout = time.Second
-
 // handleOneWay forwards a one-way message. It is called sequentially for each link and returns once
-// the transfer to the owner is open, which preserves order. While there is no owner or the queue is
-// full, the message and its producer block, because the producer might not notice a refusal.
+// the transfer to the owner is open, which preserves order. A body that fits into the head is sent
+// first too, so that a later one cannot reach the owner long before it. While there is no owner or the
+// queue is full, the message and its producer block, because the producer might not notice a refusal.
 func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 	if publish, _ := e.rights(); !publish(in.Peer()) {
 		closeTransfer(in)
@@ -477,7 +477,8 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 	case <-in.Gone():
 		return
 	}
-	headRead, opened := make(chan struct{}), make(chan struct{})
+	headRead, nextMayGo := make(chan struct{}), make(chan struct{})
+	letNextGo := sync.OnceFunc(func() { close(nextMayGo) })
 	e.node.work.Go(func() {
 		defer func() { <-e.forwarding }()
 		defer closeTransfer(in)
@@ -489,12 +490,15 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 		if err == nil {
 			r, out, err = e.open(ctx, in)
 		}
-		close(opened)
+		if !body.ended { // The producer may yet stall.
+			letNextGo()
+		}
 		if err == nil {
 			defer context.AfterFunc(r.ctx, out.Cancel)()
 			err = forwardOneWay(out, head, body)
 			r.done()
 		}
+		letNextGo()
 		if err == nil {
 			relayReports(r.reportCtx, out.Cursors(), in.Reporter())
 		}
@@ -502,15 +506,11 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 			e.node.opts.Log.Debug("a message was not forwarded", "queue", e.path, "error", err)
 		}
 	})
-	timer := time.NewTimer(slowBodyTimeout)
-	defer timer.Stop()
-	select {
-	case <-headRead:
-	case <-timer.C:
+	if !order.AwaitBody(headRead) {
 		return
 	}
 	select {
-	case <-opened:
+	case <-nextMayGo:
 	case <-in.Gone():
 	}
 }

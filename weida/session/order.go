@@ -145,7 +145,7 @@ func (c *Conn) scheduleExpiry() {
 	}
 	time.AfterFunc(order.JoinTimeout, func() {
 		c.Host.Spawn(func() {
-			due := c.order.Expire(time.Now())
+			due := c.order.Expire()
 			c.scheduleExpiry()
 			for _, t := range due {
 				c.deliverReady(t)

@@ -122,6 +122,23 @@ def test_transfers_are_put_in_order_and_a_gap_is_given_up(monkeypatch):
     asyncio.run(main())
 
 
+def test_a_pause_does_not_end_the_wait_for_a_predecessor(monkeypatch):
+    async def main():
+        loop = asyncio.get_running_loop()
+        now = loop.time()
+        monkeypatch.setattr(loop, "time", lambda: now)
+        reassembly, delivered = _sequence.Reassembly(), []
+        reassembly.arrive(("/p", None), 1, lambda: delivered.append(1))
+        now += 60
+        overdue_timers_have_run = loop.create_future()
+        loop.call_at(now, overdue_timers_have_run.set_result, None)
+        await overdue_timers_have_run
+        reassembly.arrive(("/p", None), 0, lambda: delivered.append(0))
+        assert delivered == [0, 1]
+
+    asyncio.run(main())
+
+
 def test_only_listed_users_connect(processes):
     file = processes.directory / "s"
     with weida.Listener.unix(file, users=[os.geteuid()]) as listener, weida.Requester(listener.url("/p")):

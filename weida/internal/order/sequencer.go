@@ -33,10 +33,10 @@ type Arrival struct {
 	Batch    []byte
 	Gap      message.Gap
 	DedupKey *DedupKey
-	LateJoin bool      // the receiver may have joined the scope after its first transfer
-	Batched  bool      // arrived in a batch, so it does not occupy a stream
-	Awaited  bool      // a drain waits for it, and does not refuse it
-	since    time.Time // when it was held back
+	LateJoin bool          // the receiver may have joined the scope after its first transfer
+	Batched  bool          // arrived in a batch, so it does not occupy a stream
+	Awaited  bool          // a drain waits for it, and does not refuse it
+	heldFrom time.Duration // Sequencer.running at the start of its first whole interval as a held transfer
 }
 
 // Sequencer applies the negotiated deduplication, gap detection and reordering to a link's one-way
@@ -57,8 +57,11 @@ type Sequencer struct {
 	batched  int         // held transfers that arrived in batches
 	advanced event.Event // fires when a missing transfer arrives or is skipped
 	timerSet bool        // a call of Expire is scheduled
-	seen     map[DedupKey]time.Time
-	recent   []seenEntry // entries of seen, oldest first; some may be stale
+	// running is the time that the calls of Expire stand for. Unlike the clock, it leaves out a pause of this process,
+	// during which a missing transfer may have arrived.
+	running time.Duration
+	seen    map[DedupKey]time.Time
+	recent  []seenEntry // entries of seen, oldest first; some may be stale
 }
 
 // seenEntry records when a transfer arrived. It is stale unless seen has the same time for its key.
@@ -126,10 +129,11 @@ func (q *Sequencer) Next(t *ScopeState, first bool) (Arrival, bool) {
 
 // Expire releases transfers that timed out waiting for predecessors, and returns the scopes that
 // became ready.
-func (q *Sequencer) Expire(now time.Time) []*ScopeState {
+func (q *Sequencer) Expire() []*ScopeState {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.timerSet = false
+	q.running += JoinTimeout
 	var due []*ScopeState
 	for _, t := range q.scopes {
 		for len(t.held) > 0 {
@@ -137,7 +141,7 @@ func (q *Sequencer) Expire(now time.Time) []*ScopeState {
 			if t.startUnknown {
 				timeout = JoinTimeout
 			}
-			if now.Sub(t.held[oldest].since) < timeout {
+			if q.running-t.held[oldest].heldFrom < timeout {
 				break
 			}
 			q.skipToLocked(t, oldest)
@@ -289,7 +293,10 @@ func (q *Sequencer) holdLocked(t *ScopeState, number uint64, a Arrival) {
 	if t.held == nil {
 		t.held = make(map[uint64]Arrival)
 	}
-	a.since = time.Now()
+	a.heldFrom = q.running
+	if q.timerSet {
+		a.heldFrom += JoinTimeout
+	}
 	t.held[number] = a
 	q.held++
 	if a.Batched {

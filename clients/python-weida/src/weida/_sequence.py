@@ -9,6 +9,7 @@ type Scope = tuple[str, str | None]  # a path, and a topic if a publisher number
 _MAX_SCOPES = 4096  # further ones are not ordered
 _GAP_TIMEOUT = 1.0  # seconds for which a transfer waits for its predecessors
 _JOIN_TIMEOUT = 0.05  # the same, for a subscriber's first transfer of a topic
+_WAIT_STEP = 0.1  # seconds
 
 
 class Numbers:
@@ -66,4 +67,12 @@ class Reassembly:
             line.next += 1
             deliver()
         if line.held and not line.timer:
-            line.timer = asyncio.get_running_loop().call_later(seconds, self._skip, line)
+            self._wait(line, seconds)
+
+    def _wait(self, line: _Line, seconds: float) -> None:
+        """Waits in steps, so that a pause of the process or of its event loop counts as only one step."""
+        loop = asyncio.get_running_loop()
+        if seconds > _WAIT_STEP:
+            line.timer = loop.call_later(_WAIT_STEP, self._wait, line, seconds - _WAIT_STEP)
+        else:
+            line.timer = loop.call_later(seconds, self._skip, line)
