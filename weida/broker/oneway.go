@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/weir-agent/weir/weida"
-	"github.com/weir-agent/weir/weida/internal/order"
 )
 
 const (
@@ -16,54 +15,66 @@ const (
 	memoryInterval = 20 * time.Millisecond
 )
 
-// handleOneWay admits a message that gets no reply. It is called sequentially for each link and
-// returns once the message is queued, which preserves order. If the body stalls, later messages
-// overtake it; see order.AwaitBody.
+// handleOneWay admits a message that gets no reply. It is called sequentially for each link, and first waits until
+// the previous message is queued, which preserves order. If that one's body stalls, it is overtaken; see order.Line.
 //
 // A full queue blocks the message, those after it, and eventually the producer, because the
 // producer might not notice a refusal.
 func (s *queueServer) handleOneWay(in *weida.IncomingTransfer) {
-	if id, ok := s.leaseIn(in); ok {
-		s.releaseLease(id)
-		closeTransfer(in)
+	place, passed := s.line.Join(in.Gone(), nil)
+	if passed != nil {
+		s.limitSlowBody(passed)
+	}
+	m, reserved, ok := s.prepareOneWay(in)
+	if !ok {
+		place.Leave()
 		return
 	}
-	if !s.allowed(in) {
-		closeTransfer(in)
-		return
-	}
-	m, err := s.parseHeader(in)
-	reserved := 0
-	if err == nil {
-		reserved, err = s.waitForSpace(in, m.charge()+contentLen(in))
-	}
-	if err != nil {
-		s.drop(in, err)
-		return
-	}
-	bodyRead, queued := make(chan struct{}), make(chan struct{})
 	s.work.Go(func() {
-		defer close(queued)
+		defer place.Leave()
+		place.IsReading.Store(true)
 		reserved, err := s.read(s.serveCtx, in, m, reserved)
-		close(bodyRead)
+		place.IsReading.Store(false)
 		if err != nil {
 			s.drop(in, err)
 			return
 		}
 		s.admit(&admission{reporter: in.Reporter(), bytes: uint64(len(m.Body))}, m, in, reserved)
 	})
-	if order.AwaitBody(bodyRead) {
-		<-queued
-		return
-	}
+}
+
+// limitSlowBody counts an overtaken message against the limit on requests until it is queued.
+func (s *queueServer) limitSlowBody(queued <-chan struct{}) {
 	select {
 	case <-queued:
-	case s.admitting <- struct{}{}: // slow bodies share the limit on requests
+	case s.admitting <- struct{}{}:
 		s.work.Go(func() {
 			<-queued
 			<-s.admitting
 		})
 	}
+}
+
+// prepareOneWay reads a message's header and reserves space for it. If ok is false, it has closed the transfer.
+func (s *queueServer) prepareOneWay(in *weida.IncomingTransfer) (m *Message, reserved int, ok bool) {
+	if id, ok := s.leaseIn(in); ok {
+		s.releaseLease(id)
+		closeTransfer(in)
+		return nil, 0, false
+	}
+	if !s.allowed(in) {
+		closeTransfer(in)
+		return nil, 0, false
+	}
+	m, err := s.parseHeader(in)
+	if err == nil {
+		reserved, err = s.waitForSpace(in, m.charge()+contentLen(in))
+	}
+	if err != nil {
+		s.drop(in, err)
+		return nil, 0, false
+	}
+	return m, reserved, true
 }
 
 // waitForSpace waits until n bytes are free in the queue and reserves them.

@@ -320,6 +320,27 @@ func TestSlowBodyLosesItsPlace(t *testing.T) {
 	})
 }
 
+// A sender that was frozen within a body has held up nothing, so the message keeps its place.
+func TestSlowBodyKeepsItsPlaceWhileNothingWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t, oneQueue("/q", broker.Config{}))
+		p := w.producer("/q")
+		slow, err := p.Open(t.Context(), weida.Meta{})
+		must(t, err)
+		_, err = io.WriteString(slow, "sl")
+		must(t, err)
+		time.Sleep(time.Minute) // synctest's fake clock
+		push(t, p, "quick")
+		time.Sleep(900 * time.Millisecond)
+		_, err = io.WriteString(slow, "ow")
+		must(t, err)
+		receipt, err := slow.Finish()
+		must(t, err)
+		receipt.Discard()
+		w.want(w.consumer(weida.Options{}, "/q", "", 2), "slow/1", "quick/1")
+	})
+}
+
 // Partly read bodies count against the byte limit.
 func TestUnfinishedBodiesCount(t *testing.T) {
 	w := newFixture(t, oneQueue("/q", broker.Config{Bytes: 40_000}))

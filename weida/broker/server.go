@@ -11,6 +11,7 @@ import (
 	"github.com/weir-agent/weir/internal/base/event"
 	"github.com/weir-agent/weir/internal/format/uplink"
 	"github.com/weir-agent/weir/weida"
+	"github.com/weir-agent/weir/weida/internal/order"
 	"github.com/weir-agent/weir/weida/wire"
 )
 
@@ -36,6 +37,7 @@ type queueServer struct {
 	codec            uplink.Codec
 	offers           uplink.Offers
 	admitting        chan struct{} // semaphore for requests in progress and slow one-way bodies
+	line             order.Line    // of one-way messages
 	wake             chan struct{} // capacity 1; wakes storeLoop
 	work             sync.WaitGroup
 	serveCtx         context.Context // canceled when serve stops

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/weir-agent/weir/internal/base/event"
@@ -55,6 +54,7 @@ type proxy struct {
 	cancel     context.CancelCauseFunc
 	forwarding chan struct{} // semaphore for messages being forwarded
 	consumers  consumers
+	line       order.Line // of one-way messages
 
 	wanted  bool         // guarded by Node.mu; the queue was used on this node, so it needs a route
 	route   *route       // guarded by Node.mu; nil while there is no owner
@@ -460,10 +460,9 @@ func (e *proxy) waitForOwner(ctx context.Context) (*route, error) {
 	return e.owner(ctx)
 }
 
-// handleOneWay forwards a one-way message. It is called sequentially for each link and returns once
-// the transfer to the owner is open, which preserves order. A body that fits into the head is sent
-// first too, so that a later one cannot reach the owner long before it. While there is no owner or the
-// queue is full, the message and its producer block, because the producer might not notice a refusal.
+// handleOneWay forwards a one-way message. It is called sequentially for each link, and first waits until the whole of
+// the previous message is sent, which preserves order. While there is no owner or the queue is full, the message and
+// its producer block, because the producer might not notice a refusal.
 func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 	if publish, _ := e.rights(); !publish(in.Peer()) {
 		closeTransfer(in)
@@ -477,28 +476,23 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 	case <-in.Gone():
 		return
 	}
-	headRead, nextMayGo := make(chan struct{}), make(chan struct{})
-	letNextGo := sync.OnceFunc(func() { close(nextMayGo) })
+	place, _ := e.line.Join(in.Gone(), in.Gone())
 	e.node.work.Go(func() {
 		defer func() { <-e.forwarding }()
 		defer closeTransfer(in)
-		body := &bodyReader{from: in}
+		body := &bodyReader{from: placeReader{in, place}}
 		head, err := body.readHead(in.Meta().ContentLen.Value)
-		close(headRead)
 		var r *route
 		var out *weida.OutgoingTransfer
 		if err == nil {
 			r, out, err = e.open(ctx, in)
-		}
-		if !body.ended { // The producer may yet stall.
-			letNextGo()
 		}
 		if err == nil {
 			defer context.AfterFunc(r.ctx, out.Cancel)()
 			err = forwardOneWay(out, head, body)
 			r.done()
 		}
-		letNextGo()
+		place.Leave()
 		if err == nil {
 			relayReports(r.reportCtx, out.Cursors(), in.Reporter())
 		}
@@ -506,13 +500,18 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 			e.node.opts.Log.Debug("a message was not forwarded", "queue", e.path, "error", err)
 		}
 	})
-	if !order.AwaitBody(headRead) {
-		return
-	}
-	select {
-	case <-nextMayGo:
-	case <-in.Gone():
-	}
+}
+
+// placeReader reads a body from its producer. The time between reads is the owner's, so it is no stall.
+type placeReader struct {
+	from  io.Reader
+	place *order.Place
+}
+
+func (r placeReader) Read(p []byte) (int, error) {
+	r.place.IsReading.Store(true)
+	defer r.place.IsReading.Store(false)
+	return r.from.Read(p)
 }
 
 // closeTransfer refuses the unread part of a message and ends its report.

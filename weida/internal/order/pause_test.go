@@ -12,25 +12,17 @@ import (
 
 func TestAPauseDoesNotEndTheWaitForABody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		isRead := make(chan struct{})
+		first, _ := new(Line).Join(nil, nil)
+		first.IsReading.Store(true)
 		ticks := make(chan time.Time, 1)
 		go func() {
 			time.Sleep(time.Minute)
 			ticks <- time.Now()
 			synctest.Wait()
-			close(isRead)
+			first.Leave()
 		}()
-		if !awaitBody(isRead, ticks) {
+		if !first.await(ticks, nil) {
 			t.Error("one late tick let later messages pass")
-		}
-	})
-}
-
-func TestAStalledBodyIsPassedAfterASecond(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		if isRead := AwaitBody(nil); isRead || time.Since(began) != time.Second {
-			t.Errorf("got %v after %v", isRead, time.Since(began))
 		}
 	})
 }
