@@ -99,6 +99,7 @@ func (p *DialledPair) Close() error { return p.push.Close() }
 type BoundPair struct {
 	l *Listener
 	boundPath
+	sending session.Turn
 
 	mu      sync.Mutex
 	peer    *session.Conn
@@ -107,7 +108,7 @@ type BoundPair struct {
 
 // Pair registers the bound half of a pair at path. Errors are as for Acceptor.
 func (l *Listener) Pair(path string) (*BoundPair, error) {
-	p := &BoundPair{l: l}
+	p := &BoundPair{l: l, sending: session.NewTurn()}
 	e, err := l.ns.Claim(&session.Endpoint{
 		Path: path, Kind: session.RoutePuller, Queue: make(chan Incoming, l.host.Options.EndpointQueue),
 		Admit: p.admit, Joined: func(c *session.Conn) { p.admit(c) },
@@ -188,6 +189,10 @@ func (p *BoundPair) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, err
 // Send sends a complete message, waiting for a peer if necessary. A nil error means the message was
 // written to the link.
 func (p *BoundPair) Send(ctx context.Context, meta Meta, body []byte) error {
+	if err := p.sending.Take(ctx); err != nil {
+		return message.Failed("open", p.e.Path, err)
+	}
+	defer p.sending.Release()
 	t, err := p.Open(ctx, meta)
 	if err != nil {
 		return err

@@ -38,7 +38,8 @@ func (p *Pusher) Connect(ctx context.Context, url string) error {
 	return err
 }
 
-// Open is like Peer.Open. The transfer bypasses the outbox, and its receipt reports the outcome.
+// Open is like Peer.Open. The transfer bypasses the outbox, and its receipt reports the outcome. Concurrent transfers
+// share the link's receive window, so they need a receiver that reads them concurrently. Send takes turns instead.
 func (p *Pusher) Open(ctx context.Context, meta Meta) (*OutgoingTransfer, error) {
 	t, err := p.set.Open(ctx, &message.Outgoing{Meta: meta})
 	return t, message.Opened(err)
@@ -80,33 +81,42 @@ func (p *Pusher) trySend(ctx context.Context, meta Meta, body []byte) (bool, err
 			}
 			return false, message.Opened(err)
 		}
-		maxBytes := min(message.JoinedBytes, p.set.Host.Options.Limits.SubscriberBufferBytes)
-		if c.Agreed.Batches && len(body) <= maxBytes && len(meta.Report.Levels) == 0 {
-			err := p.queue(ctx, c, path, meta, body)
-			if errors.Is(err, errNotQueued) {
-				continue // try another peer, or fall back to the outbox
-			}
-			return true, message.Opened(err)
+		if sent, err := p.sendOn(ctx, c, path, meta, body); !errors.Is(err, errNotQueued) {
+			return sent, err
 		}
-		if err = c.Queue.WaitFlushed(ctx); err != nil {
-			return false, message.Opened(err)
-		}
-		w, err := c.Link.OpenUni(ctx)
-		if err == nil {
-			now, rest := message.WithBody(meta, body)
-			t, err := c.NewNumbered(ctx, w, path, &now)
-			if err != nil {
-				return false, message.Opened(err)
-			}
-			return true, t.SendAll(rest)
-		}
-		if c.Link.Err() == nil {
-			return false, message.Opened(message.Ended(ctx, err))
-		}
+		// Try another peer, or fall back to the outbox.
 	}
 }
 
-// errNotQueued means the link closed while a message was waiting for queue space.
+// sendOn is like trySend for one link. It fails with errNotQueued if the link has closed before the message began.
+func (p *Pusher) sendOn(ctx context.Context, c *session.Conn, path string, meta Meta, body []byte) (bool, error) {
+	if err := c.Pushing.Take(ctx); err != nil {
+		return false, message.Opened(err)
+	}
+	defer c.Pushing.Release()
+	maxBytes := min(message.JoinedBytes, p.set.Host.Options.Limits.SubscriberBufferBytes)
+	if c.Agreed.Batches && len(body) <= maxBytes && len(meta.Report.Levels) == 0 {
+		return true, message.Opened(p.queue(ctx, c, path, meta, body))
+	}
+	if err := c.Queue.WaitFlushed(ctx); err != nil {
+		return false, message.Opened(err)
+	}
+	w, err := c.Link.OpenUni(ctx)
+	if err != nil && c.Link.Err() != nil {
+		return false, errNotQueued
+	}
+	if err != nil {
+		return false, message.Opened(message.Ended(ctx, err))
+	}
+	now, rest := message.WithBody(meta, body)
+	t, err := c.NewNumbered(ctx, w, path, &now)
+	if err != nil {
+		return false, message.Opened(err)
+	}
+	return true, t.SendAll(rest)
+}
+
+// errNotQueued means the link closed while a message was waiting to be sent.
 var errNotQueued = errors.New("link closed")
 
 // queue adds a short message to the link's send queue, which batches messages that arrive during a

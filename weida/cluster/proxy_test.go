@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -210,6 +211,54 @@ func TestClusterForwardsALongOneWayMessageBeforeTheNext(t *testing.T) {
 		t.Errorf("the next message passed the long one after %v", waited)
 	}
 	long.Cancel()
+}
+
+// Together the messages exceed the receive window of the link to the owner, which reads one at a time.
+func TestClusterTakesLongOneWayMessagesOfManyProducers(t *testing.T) {
+	t.Parallel()
+	nodes, _ := startQueue(t, 3)
+	relay := nodes[0]
+	if relay.Status("/q").Owner == relay.opts.Node {
+		relay = nodes[1]
+	}
+	launchtest.Until(t, "the relay to know the owner", func() bool {
+		_, registered := relay.member(relay.Status("/q").Owner)
+		return registered && relay.Status("/q").Phase == Ready
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	const producers = 48
+	e := &proxy{node: relay, path: "/q", forwarding: make(chan struct{}, 100), publish: orAllowAll(nil), wanted: true}
+	e.updateRoute(ctx)
+	front, err := relay.inner.QueueAcceptor("/front", func(in *weida.IncomingTransfer) { e.handleOneWay(ctx, in) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer front.Close()
+	body := make([]byte, 1<<20)
+	var sending sync.WaitGroup
+	for range producers {
+		sending.Go(func() {
+			producer := relay.runtime.Pusher(weida.ClientTLS{})
+			err := producer.Connect(ctx, relay.address(Member{Name: relay.opts.Node}, "/front"))
+			if err == nil {
+				err = producer.Send(ctx, weida.Meta{ContentLen: uint64(len(body))}, body)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	sending.Wait()
+	overtaken := 0
+	launchtest.Until(t, "the admissions", func() bool {
+		stats := ownerStats(nodes)
+		overtaken = max(overtaken, stats.Admitting)
+		return stats.Admitted == producers || overtaken > 1
+	})
+	if overtaken > 1 {
+		t.Errorf("%d bodies stalled at the owner at once", overtaken)
+	}
 }
 
 func TestClusterEnforcesLengthsAndGivesReasons(t *testing.T) {

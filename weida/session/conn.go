@@ -84,6 +84,8 @@ type Conn struct {
 	earlyCredit []wire.Credit
 	// Queue sends complete messages on behalf of dialling endpoints.
 	Queue *sendqueue.Queue
+	// Pushing is held while a Pusher sends a complete message.
+	Pushing Turn
 	// arrivals keeps incoming transfers in stream order.
 	arrivals order.Arrivals
 	// numbers assigns outgoing sequence numbers; order checks incoming ones.
@@ -105,7 +107,7 @@ const helloRTTs = 10
 func (h *Host) StartConn(link transport.Link, ns *Namespace, onClose func()) (*Conn, error) {
 	c := &Conn{
 		Host: h, Link: link, since: time.Now(), ns: ns, ready: make(chan struct{}), helloSent: make(chan struct{}),
-		control: make(chan struct{}, 1), Leaving: make(chan struct{}),
+		control: make(chan struct{}, 1), Leaving: make(chan struct{}), Pushing: NewTurn(),
 	}
 	c.Queue = c.NewSendQueue()
 	c.Parking = transport.NewParking(max(0, h.Options.Limits.MaxConcurrentUniStreams) +

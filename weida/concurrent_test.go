@@ -1,0 +1,57 @@
+package weida
+
+import (
+	"context"
+	"io"
+	"sync"
+	"testing"
+)
+
+// sendAtOnce sends more than a link's receive window from many goroutines, and reads one message at a time. Unless the
+// senders take turns, the later messages fill the window, and the first never ends.
+func sendAtOnce(
+	t *testing.T, send func(context.Context, Meta, []byte) error, recv func(context.Context) (*IncomingTransfer, error),
+) {
+	const senders = 24
+	ctx, cancel := context.WithCancel(deadline(t))
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer cancel()
+	body := make([]byte, 1<<20+1)
+	for range senders {
+		sending.Go(func() {
+			if err := send(ctx, Meta{}, body); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	for range senders {
+		in := must1(recv(ctx))(t)
+		context.AfterFunc(ctx, func() { _ = in.Close() })
+		if n := must1(io.Copy(io.Discard, in))(t); n != int64(len(body)) {
+			t.Fatalf("got %d bytes", n)
+		}
+	}
+	sending.Wait()
+}
+
+func TestConcurrentPushesOfLongMessagesArrive(t *testing.T) {
+	overEach(t, func(t *testing.T, rig *rig) {
+		s := rig.server(Options{})
+		pull := must1(s.Puller("/jobs"))(t)
+		push := rig.runtime(Options{}).Pusher(ClientTLS{})
+		connect(t, push, s.url("/jobs"))
+		sendAtOnce(t, push.Send, pull.Recv)
+	})
+}
+
+func TestAPairTakesConcurrentLongMessages(t *testing.T) {
+	overEach(t, func(t *testing.T, rig *rig) {
+		s := rig.server(Options{})
+		bound := must1(s.Pair("/pair"))(t)
+		dialled := rig.runtime(Options{}).Pair(ClientTLS{})
+		connect(t, dialled, s.url("/pair"))
+		sendAtOnce(t, bound.Send, dialled.Recv)
+		sendAtOnce(t, dialled.Send, bound.Recv)
+	})
+}
