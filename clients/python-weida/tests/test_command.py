@@ -39,6 +39,19 @@ def test_pushes_to_go(processes):
     assert (processes.directory / "out").read_bytes() == TEXT
 
 
+def test_later_pushes_leave_room_for_a_long_one(processes):
+    """The sink reads one message at a time, and the later ones together exceed its receive window."""
+    bodies = [b"a" * (7 << 20)] + [b"b" * 100_000] * 200
+    with open(processes.directory / "out", "wb") as out:
+        sink, url = processes.serve("--sink", "--count", str(len(bodies)), stdout=out)
+    with weida.Pusher(url) as pusher:
+        for body in bodies:
+            pusher.send(body, timeout=PATIENCE)
+        pusher.flush(PATIENCE)
+    assert sink.wait(PATIENCE) == 0
+    assert (processes.directory / "out").read_bytes().split() == bodies
+
+
 def test_pushes_from_go(processes, server):
     puller = server.puller("/p")
     sent = in_background(lambda: processes.weida("send", "--linger", "2m", server.url("/p"), data=TEXT))
