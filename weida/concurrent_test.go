@@ -5,6 +5,7 @@ import (
 	"io"
 	"sync"
 	"testing"
+	"time"
 )
 
 // sendAtOnce sends more than a link's receive window from many goroutines, and reads one message at a time. Unless the
@@ -54,4 +55,25 @@ func TestAPairTakesConcurrentLongMessages(t *testing.T) {
 		sendAtOnce(t, bound.Send, dialled.Recv)
 		sendAtOnce(t, dialled.Send, bound.Recv)
 	})
+}
+
+// A Send may wait long for its turn. If the peer has begun to leave by then, it would not read the message.
+func TestASendThatWaitedAvoidsALeavingPeer(t *testing.T) {
+	rig := newRig(t)
+	s := rig.server(Options{})
+	pull := must1(s.Puller("/jobs"))(t)
+	push := rig.runtime(Options{}).Pusher(ClientTLS{})
+	connect(t, push, s.url("/jobs"))
+	c, path, _, err := push.set.NextLive()
+	check(t, err)
+	out := must1(push.Open(deadline(t), Meta{}))(t) // keeps the link open during the drain
+	must1(out.Write([]byte("x")))(t)
+	in := must1(pull.Recv(deadline(t)))(t)
+	var draining sync.WaitGroup
+	draining.Go(func() { _, _ = s.rt.Drain(time.Minute) }) // the rig checks the error of Shutdown
+	<-c.Leaving
+	_, err = push.sendOn(t.Context(), c, path, Meta{}, []byte("late"))
+	wantErr(t, err, errNotQueued)
+	check(t, in.Close())
+	draining.Wait()
 }

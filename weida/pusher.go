@@ -88,12 +88,15 @@ func (p *Pusher) trySend(ctx context.Context, meta Meta, body []byte) (bool, err
 	}
 }
 
-// sendOn is like trySend for one link. It fails with errNotQueued if the link has closed before the message began.
+// sendOn is like trySend for one link. It fails with errNotQueued if the link takes no more messages.
 func (p *Pusher) sendOn(ctx context.Context, c *session.Conn, path string, meta Meta, body []byte) (bool, error) {
 	if err := c.Pushing.Take(ctx); err != nil {
 		return false, message.Opened(err)
 	}
 	defer c.Pushing.Release()
+	if c.IsLeaving() || p.set.Host.Draining.Load() { // it began during the wait
+		return false, errNotQueued
+	}
 	maxBytes := min(message.JoinedBytes, p.set.Host.Options.Limits.SubscriberBufferBytes)
 	if c.Agreed.Batches && len(body) <= maxBytes && len(meta.Report.Levels) == 0 {
 		return true, message.Opened(p.queue(ctx, c, path, meta, body))
