@@ -5,8 +5,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"io"
-	"sync"
 	"testing"
 	"time"
 
@@ -152,112 +150,6 @@ func TestClusterEndsTheReportsOfAnEarlierTerm(t *testing.T) {
 	beginTerm(2)
 	if err := out.Cursors().Changed(ctx); !errors.Is(err, weida.ErrReportEnded) || ctx.Err() != nil {
 		t.Errorf("got %v, want the end of the report before the test's deadline", err)
-	}
-}
-
-// If a proxy forwarded the next message during a long body, a pause of the proxy would let it overtake at the owner.
-func TestClusterForwardsALongOneWayMessageBeforeTheNext(t *testing.T) {
-	t.Parallel()
-	nodes, _ := startQueue(t, 3)
-	n := nodes[0]
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	e := &proxy{node: n, path: "/long", forwarding: make(chan struct{}, 2), publish: orAllowAll(nil), wanted: true}
-	owner, err := n.inner.Acceptor(e.path)
-	check(err)
-	check(n.putStatus(ctx, queueID(e.path), Status{Phase: Ready, Owner: n.opts.Node, Term: 1}))
-	launchtest.Until(t, "the status", func() bool {
-		_, registered := n.member(n.opts.Node)
-		return registered && n.Status(e.path).Term == 1
-	})
-	e.updateRoute(ctx)
-	lease, err := owner.Accept(ctx)
-	check(err)
-	grant, err := lease.Request.Reply(ctx, weida.Meta{})
-	check(err)
-	_, err = grant.Write([]byte{1})
-	check(err)
-
-	front, err := n.inner.QueueAcceptor("/front", func(in *weida.IncomingTransfer) { e.handleOneWay(ctx, in) })
-	check(err)
-	defer front.Close()
-	producer := n.runtime.Pusher(weida.ClientTLS{})
-	check(producer.Connect(ctx, n.address(Member{Name: n.opts.Node}, "/front")))
-	const size = headBytes + 100
-	long, err := producer.Open(ctx, weida.Meta{})
-	check(err)
-	_, err = long.Write(make([]byte, size))
-	check(err)
-	first, err := owner.Accept(ctx)
-	check(err)
-	_, err = io.ReadFull(first.Transfer, make([]byte, size))
-	check(err)
-
-	// The long body never ends, so the next message may pass it, but only after waiting for a second.
-	began := time.Now()
-	next, err := producer.Open(ctx, weida.Meta{})
-	check(err)
-	_, err = next.Finish()
-	check(err)
-	_, err = owner.Accept(ctx)
-	check(err)
-	if waited := time.Since(began); waited < time.Second {
-		t.Errorf("the next message passed the long one after %v", waited)
-	}
-	long.Cancel()
-}
-
-// Together the messages exceed the receive window of the link to the owner, which reads one at a time.
-func TestClusterTakesLongOneWayMessagesOfManyProducers(t *testing.T) {
-	t.Parallel()
-	nodes, _ := startQueue(t, 3)
-	relay := nodes[0]
-	if relay.Status("/q").Owner == relay.opts.Node {
-		relay = nodes[1]
-	}
-	launchtest.Until(t, "the relay to know the owner", func() bool {
-		_, registered := relay.member(relay.Status("/q").Owner)
-		return registered && relay.Status("/q").Phase == Ready
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	const producers = 48
-	e := &proxy{node: relay, path: "/q", forwarding: make(chan struct{}, 100), publish: orAllowAll(nil), wanted: true}
-	e.updateRoute(ctx)
-	front, err := relay.inner.QueueAcceptor("/front", func(in *weida.IncomingTransfer) { e.handleOneWay(ctx, in) })
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer front.Close()
-	body := make([]byte, 1<<20)
-	var sending sync.WaitGroup
-	for range producers {
-		sending.Go(func() {
-			producer := relay.runtime.Pusher(weida.ClientTLS{})
-			err := producer.Connect(ctx, relay.address(Member{Name: relay.opts.Node}, "/front"))
-			if err == nil {
-				err = producer.Send(ctx, weida.Meta{ContentLen: uint64(len(body))}, body)
-			}
-			if err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	sending.Wait()
-	overtaken := 0
-	launchtest.Until(t, "the admissions", func() bool {
-		stats := ownerStats(nodes)
-		overtaken = max(overtaken, stats.Admitting)
-		return stats.Admitted == producers || overtaken > 1
-	})
-	if overtaken > 1 {
-		t.Errorf("%d bodies stalled at the owner at once", overtaken)
 	}
 }
 

@@ -20,18 +20,21 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 		closeTransfer(in)
 		return
 	}
-	select {
-	case e.forwarding <- struct{}{}:
-	case <-ctx.Done():
+	if !e.awaitRoom(ctx, in) {
 		closeTransfer(in)
 		return
-	case <-in.Gone():
-		return
 	}
-	place, _ := e.line.Join(in.Gone(), in.Gone())
+	place, passed := e.line.Join(in.Gone(), in.Gone())
 	e.node.work.Go(func() {
 		defer func() { <-e.forwarding }()
 		defer closeTransfer(in)
+		select {
+		case <-in.Gone(): // The handler must not wait then, but the previous body can no longer stall.
+			if passed != nil {
+				<-passed
+			}
+		default:
+		}
 		body := &bodyReader{from: placeReader{in, place}}
 		head, err := body.readHead(in.Meta().ContentLen.Value)
 		var r *route
@@ -47,6 +50,23 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 			e.node.opts.Log.Debug("a message was not forwarded", "queue", e.path, "error", err)
 		}
 	})
+}
+
+// awaitRoom takes a place among the messages being forwarded. It waits for one only while the producer is connected.
+func (e *proxy) awaitRoom(ctx context.Context, in *weida.IncomingTransfer) bool {
+	select {
+	case e.forwarding <- struct{}{}:
+		return true
+	default:
+	}
+	select {
+	case e.forwarding <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	case <-in.Gone():
+		return false
+	}
 }
 
 // placeReader reads a body from its producer. The time between reads is the owner's, so it is no stall.
