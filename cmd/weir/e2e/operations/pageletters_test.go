@@ -142,6 +142,12 @@ func TestTheTableOfLettersIsTrueAndStaysInPlace(t *testing.T) {
 	v.until(`/c-0.*HTTP 422.*dead/s.test(document.querySelector("` + first + `").innerText)`)
 	v.until(`document.activeElement === document.querySelector("` + first + ` .acts button:nth-child(2)")`)
 
+	// These lines are above the table, so it moves until they have all changed.
+	v.awaitText("requeues", "1 dead again")
+	v.awaitText("reasons", "HTTP 422: no address")
+	v.until(`!document.getElementById("delivered").innerText.includes("paused")`)
+	v.awaitRefreshes(1)
+
 	// A delivered letter keeps its row under the pointer, so more clicks requeue no other.
 	status.Store(http.StatusOK)
 	at := v.centerOf("#dead tr:nth-child(3) .acts button:nth-child(2)")
