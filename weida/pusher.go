@@ -94,7 +94,7 @@ func (p *Pusher) sendOn(ctx context.Context, c *session.Conn, path string, meta 
 		return false, message.Opened(err)
 	}
 	defer c.Pushing.Release()
-	if c.IsLeaving() || p.set.Host.Draining.Load() { // it began during the wait
+	if c.IsLeaving() || p.set.Host.Draining.Load() { // either may have begun during the wait
 		return false, errNotQueued
 	}
 	maxBytes := min(message.JoinedBytes, p.set.Host.Options.Limits.SubscriberBufferBytes)
@@ -119,7 +119,7 @@ func (p *Pusher) sendOn(ctx context.Context, c *session.Conn, path string, meta 
 	return true, t.SendAll(rest)
 }
 
-// errNotQueued means the link closed while a message was waiting to be sent.
+// errNotQueued means that the link closed, or stopped taking messages, before a message began.
 var errNotQueued = errors.New("link closed")
 
 // queue adds a short message to the link's send queue, which batches messages that arrive during a

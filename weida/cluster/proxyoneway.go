@@ -29,7 +29,8 @@ func (e *proxy) handleOneWay(ctx context.Context, in *weida.IncomingTransfer) {
 		defer func() { <-e.forwarding }()
 		defer closeTransfer(in)
 		select {
-		case <-in.Gone(): // The handler must not wait then, but the previous body can no longer stall.
+		case <-in.Gone():
+			// Join gives up when the link closes. No body can stall on a closed link, so it is safe to wait here.
 			if passed != nil {
 				<-passed
 			}

@@ -131,7 +131,7 @@ class Session:
         self._writes: dict[int, tuple[int, Receipt | None]] = {}  # unacknowledged streams, with their sizes
         self._write_bytes = 0
         self._one_way_bytes = 0  # ever written
-        self._one_way_starts: dict[int, int] = {}  # its value before each unacknowledged one-way stream, oldest first
+        self._one_way_starts: dict[int, int] = {}  # _one_way_bytes at the start of each unacknowledged stream
         self._outgoing: dict[int, Outgoing] = {}  # unacknowledged streams that are written in parts
         self._progress = Signal()
         self._hello = _LOCAL_HELLO if isinstance(link, _unix.Link) else _HELLO
