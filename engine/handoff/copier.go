@@ -146,6 +146,11 @@ func (c *copier) look(g goal) {
 	c.views = c.waiting.Look()
 	c.marks.add(c.views)
 	c.collect()
+	for _, b := range c.backlogs {
+		if b.hasStaleMarker {
+			c.updateMarker(b)
+		}
+	}
 	if rules := c.waiting.RulesVersion(); rules != c.rules { // What was passed over may be wanted now.
 		c.rules = rules
 		c.coverOnlyClaims()

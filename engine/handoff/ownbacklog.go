@@ -22,6 +22,8 @@ type ownBacklog struct {
 	needsListing bool
 	// hasStrays is true if the folder has objects that the copier cannot account for, and so must never delete.
 	hasStrays bool
+	// hasStaleMarker is true if the last attempt to write or remove its marker has failed.
+	hasStaleMarker bool
 	// skipsLease is true if a stop has found the bucket too slow to wait for the lease.
 	skipsLease bool
 	// checkedAt is when the copier took it up, or last tried to list it. writtenAt is the last time at which an upload
@@ -69,11 +71,23 @@ func (c *copier) currentBacklog() *ownBacklog {
 		return c.current
 	}
 	c.current = c.addBacklog(marker{backlog: newBacklogName(c.sink.id(), c.token()), sources: bitsOf(c.sink.Sources)})
-	if err := c.current.marker.write(c.engine.FS()); err != nil {
-		c.log.Warn("cannot note the backlog's name in the data directory; after a restart, it may be delivered twice",
-			"backlog", string(c.current.name), "error", err)
-	}
+	c.updateMarker(c.current)
 	return c.current
+}
+
+// updateMarker tells the next run whether to continue a backlog. It must not continue one with strays, because it may
+// have forgotten what this run has seen of the loss. A failure holds up no copy, and each look tries again.
+func (c *copier) updateMarker(b *ownBacklog) {
+	update := b.marker.write
+	if b.hasStrays {
+		update = b.marker.remove
+	}
+	err := update(c.engine.FS())
+	if err != nil && !b.hasStaleMarker {
+		c.log.Warn("cannot update the backlog's name in the data directory; until that succeeds, a restart may cause "+
+			"duplicates", "backlog", string(b.name), "error", err)
+	}
+	b.hasStaleMarker = err != nil
 }
 
 // noteStrays leaves some objects of a backlog to be adopted, by this weir or another. No weir adopts a backlog that has
@@ -86,8 +100,7 @@ func (c *copier) noteStrays(b *ownBacklog, why string) {
 	c.unlimited.Warn("some objects in the bucket will be delivered from there, which may cause duplicates",
 		"sink", c.sink.ID.Name, "backlog", string(b.name), "reason", why)
 	c.retire(b)
-	// What this run has seen of the loss may be forgotten by the next, which must therefore not continue the backlog.
-	_ = b.marker.remove(c.engine.FS())
+	c.updateMarker(b)
 }
 
 // keepsMoved reports whether an object stays for now, although its records have moved to another backlog. An upload

@@ -56,6 +56,7 @@ type volume struct {
 type pod struct {
 	w       *world
 	volume  *volume
+	faults  *vfstest.Injector // between the engine and the volume
 	engine  *engine.Engine
 	records *opening.Table
 	handoff *Handoff
@@ -126,7 +127,8 @@ func (w *world) startWith(o podOptions) *pod {
 		p.sources = []record.Source{ofProducer}
 	}
 	var table *opening.Table
-	p.engine, err = engine.Open(p.volume.disk, engine.Options{
+	p.faults = vfstest.NewInjector(p.volume.disk)
+	p.engine, err = engine.Open(p.faults, engine.Options{
 		WAL: wab.Options{
 			Shards: simShards, SegmentBytes: w.segmentBytes, MaxBytes: cmp.Or(o.walBytes, 1<<30), Sources: true, Codec: codec,
 			Rand: w.random,
