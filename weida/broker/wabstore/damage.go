@@ -5,7 +5,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/internal/storage/segfile"
+	"github.com/weir-agent/weir/internal/storage/wallog"
 	"github.com/weir-agent/weir/wab"
 	"github.com/weir-agent/weir/weida/internal/backlog"
 )
@@ -14,6 +16,18 @@ import (
 type damageList struct {
 	mu  sync.Mutex
 	all []backlog.Damage
+	// torn has the names of the writes that were cut short, and so never confirmed. Only the recovery that first finds
+	// one knows that. A reader takes it for damage.
+	torn map[string]bool
+}
+
+// recall notes the torn writes that earlier runs have found. Call it before the log is read.
+func (l *damageList) recall(reports []quarantine.Report) {
+	for _, r := range reports {
+		if wallog.Torn(r.Damage) {
+			l.add(r.Damage)
+		}
+	}
 }
 
 // observe returns o with a callback that fills the list.
@@ -29,13 +43,16 @@ func (l *damageList) observe(o wab.Observer) wab.Observer {
 }
 
 func (l *damageList) add(d segfile.Damage) {
-	if d.Unreadable || d.Lost == 0 { // no record is known or suspected to be gone
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if wallog.Torn(d) {
+		l.torn[d.Name()] = true
+	}
+	if d.Unreadable || d.Lost == 0 || l.torn[d.Name()] { // no record is known or suspected to be gone
 		return
 	}
 	name, _ := segfile.ParseName(path.Base(d.Segment)) // the log made it
 	from := backlog.Pos{Segment: name.Number, Index: d.FirstIndex}
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	if !slices.ContainsFunc(l.all, func(known backlog.Damage) bool { return known.From == from }) {
 		l.all = append(l.all, backlog.Damage{From: from, Records: uint64(max(d.Lost, 0))})
 	}

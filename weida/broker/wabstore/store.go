@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/weir-agent/weir/internal/storage/quarantine"
 	"github.com/weir-agent/weir/internal/storage/userdir"
 	"github.com/weir-agent/weir/internal/system/durabledir"
 	"github.com/weir-agent/weir/wab"
@@ -95,7 +96,7 @@ func Open(dir string, opts Options) (*Store, error) {
 			return nil, fmt.Errorf("wabstore: %w", err)
 		}
 	}
-	damages := new(damageList)
+	damages := &damageList{torn: map[string]bool{}}
 	opts.Log.Observer = damages.observe(opts.Log.Observer)
 	log, err := wab.Open(dir, opts.Log)
 	if err != nil {
@@ -109,6 +110,8 @@ func Open(dir string, opts Options) (*Store, error) {
 		}
 		s.disk, s.ownDisk = d, d
 	}
+	reports, _ := quarantine.List(s.disk) // without them, the count of lost messages can only be too high
+	damages.recall(reports)
 	s.segment = cmp.Or(opts.Log.SegmentBytes, wab.Defaults().SegmentBytes)
 	s.segment = max(wab.MinSegmentBytes, min(s.segment, log.MaxBytes()/minSegments))
 	s.records = &shardLog{shard: log.Writable()[0], confirm: opts.Durability}
